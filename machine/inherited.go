@@ -6,9 +6,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// inheritedSQL relies on weir.stage(), which fills identity_hash in every schema but the first release's.
 const inheritedSQL = `
-SELECT coalesce((SELECT identity_hash IS NULL FROM weir.deliveries ORDER BY id LIMIT 1), false)`
+SELECT coalesce((SELECT inherited FROM weir.deliveries ORDER BY id LIMIT 1), false)`
 
 // Inherited reports whether the database's oldest item was enqueued under the schema of release 77ac999, whose relays
 // never removed items.

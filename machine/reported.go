@@ -35,10 +35,9 @@ func lockReported(ctx context.Context, tx DB, from Destination, identities [][32
 	}
 	rows := fetch.Rows(ctx, tx, "read reported items", `
 SELECT d.id, o.identity, d.state
-  FROM weir.outbox o
+  FROM weir.by_identities($1) o
   JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
- WHERE o.identity = ANY ($1::bytea[])
-   AND o.exporter = $2
+ WHERE o.exporter = $2
    AND o.destination_account IN ('', $3)
    AND o.mode = $4
  ORDER BY d.id + 0
@@ -60,9 +59,8 @@ type Original struct {
 const originalSQL = `
 SELECT d.state, d.exporter, o.destination_account, o.mode,
        coalesce(extract(epoch FROM clock_timestamp() - coalesce(d.first_attempt_at, d.accepted_at)), 0)::float8
-  FROM weir.outbox o
-  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
- WHERE o.identity = $1`
+  FROM weir.by_identity($1) o
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])`
 
 // Original finds an item by its identifier. It returns ErrNotFound if there is none, or if the identifier isn't weir's.
 func (s *Store) Original(ctx context.Context, identifier string) (Original, error) {
@@ -106,7 +104,7 @@ func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusa
 	var id int64
 	var identity []byte
 	err := fetch.Rows(ctx, db, "read reported items",
-		`SELECT id, identity FROM weir.outbox WHERE identity = ANY ($1::bytea[]) ORDER BY id + 0`,
+		`SELECT id, identity FROM weir.by_identities($1) ORDER BY id`,
 		column(refusals, func(r *Refusal) []byte { return r.Identity[:] })).Each([]any{&id, &identity}, func() error {
 		items = append(items, named{causes[[32]byte(identity)], id})
 		return nil

@@ -71,7 +71,7 @@ const reportSQL = `
 WITH named AS MATERIALIZED (
     SELECT o.id, s.cause
       FROM unnest($1::bytea[], $2::text[]) AS s (identity, cause)
-      JOIN weir.outbox o ON o.identity = ANY (ARRAY[s.identity])
+     CROSS JOIN weir.by_identity(s.identity) o
      WHERE o.exporter = $3
        AND o.destination_account IN ('', $4)
        AND o.mode = $5

@@ -1,9 +1,12 @@
 package migrations_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -44,6 +47,13 @@ func TestPayloadsThatAreEqual(t *testing.T) {
 		{`{"s": "x\\\" 1.50, é"}`, `{"s":"x\\\" 1.50, \u00e9"}`, ""},
 		{`{"s": "1.0, x"}`, `{"s": "1, x"}`, "WE001"},
 		{`{"s": "\\\" 1.50, x", "n": 2.0}`, `{"s": "\\\" 1.5, x", "n": 2.0}`, "WE001"},
+		{`{"timestamp": 1772366400}`, `{"timestamp": 1772366400.00}`, ""},
+		{`{"timestamp": [1, {"a": 2.0}]}`, `{"timestamp": [1.0, {"a": 2}]}`, ""},
+		{`{"timestamp": null}`, `{"timestamp": null}`, ""},
+		{`{"timestamp": "` + strings.Repeat("7", 9000) + `"}`, `{"timestamp": "` + strings.Repeat("7", 9000) + `"}`, ""},
+		{`{"timestamp": "2026-03-01T12:00:00Z"}`, `{"timestamp": "2026-03-01T12:00:01Z"}`, "WE001"},
+		{`{"timestamp": 1772366400}`, `{"timestamp": "1772366400"}`, "WE001"},
+		{`{"timestamp": null}`, `{}`, "WE001"},
 		{`{"n": 10}`, `{"n": 1}`, "WE001"},
 		{`{"n": 1.05}`, `{"n": 1.5}`, "WE001"},
 	} {
@@ -52,6 +62,25 @@ func TestPayloadsThatAreEqual(t *testing.T) {
 		pg := refusal(t, db, put(ref, tt.b))
 		if pg == nil && tt.code != "" || pg != nil && pg.Code != tt.code {
 			t.Errorf("%s after %s: want %q, got %v", tt.b, tt.a, tt.code, pg)
+		}
+	}
+}
+
+// The error names the keys that differ. For a time it must not advise a new reference, which would bill the event twice.
+func TestAnotherPayloadIsDescribed(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, put("a", `{"meter": "m", "value": 1.0, "timestamp": 1772366400, "note": null}`))
+	for _, level := range levels {
+		for _, tt := range []struct{ payload, keys, hint string }{
+			{`{"meter": "m", "value": 1, "timestamp": 1772366401, "note": null}`, "timestamp", "Keep the subject_ref"},
+			{`{"meter": "m", "value": 2, "timestamp": 1772366400, "more": 1}`, "more, note, value", "a subject_ref of its own"},
+		} {
+			conn := session(t, db, level)
+			_, err := conn.Exec(t.Context(), put("a", tt.payload))
+			pg, ok := errors.AsType[*pgconn.PgError](err)
+			if !ok || pg.Code != "WE001" || !strings.HasSuffix(pg.Message, "differs in "+tt.keys) || !strings.Contains(pg.Hint, tt.hint) {
+				t.Errorf("%s: want WE001 for %s with the hint %q, got %#v", level, tt.keys, tt.hint, err)
+			}
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
 )
 
 var levels = []string{"READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"}
@@ -133,8 +134,7 @@ func TestRepeatOfARemovedItem(t *testing.T) {
 	}
 }
 
-// The hash of an identity only says where to look: an item is staged if another has its hash, and refused if its twin
-// has none, as those of release 77ac999.
+// The hash of an identity only says where to look: an item is staged if another has its hash, and its twin is refused.
 func TestHashesDontDecide(t *testing.T) {
 	const rehash = `
 ALTER TABLE weir.deliveries DISABLE TRIGGER transition;
@@ -143,11 +143,7 @@ ALTER TABLE weir.deliveries ENABLE TRIGGER transition`
 	const ofB = `hashtextextended(encode(weir.identity('t', 'usage', 'b', 'stripe', '', 'test', '1'), 'hex'), 0)`
 	for _, level := range levels {
 		db := pgtest.Migrated(t)
-		db.Exec(t, usage("a", "1")+";"+acceptAll+";"+fmt.Sprintf(rehash, "NULL"))
-		if code := commit(t, session(t, db, level), usage("a", "2")); code != "WE001" {
-			t.Errorf("%s: the twin of an item without a hash: got %q", level, code)
-		}
-		db.Exec(t, fmt.Sprintf(rehash, ofB))
+		db.Exec(t, usage("a", "1")+";"+acceptAll+";"+fmt.Sprintf(rehash, ofB))
 		if code := commit(t, session(t, db, level), usage("b", "1")); code != "" {
 			t.Errorf("%s: an item with the hash of another: got %q", level, code)
 		}
@@ -174,6 +170,45 @@ func TestUpgradeWithTwins(t *testing.T) {
 	}
 	if n := one[int](t, db, `SELECT count(DISTINCT identity_hash) FROM weir.deliveries WHERE state = 'accepted'`); n != 2 {
 		t.Errorf("want both items, got %d", n)
+	}
+	if n := one[int](t, db, `SELECT count(*) FROM weir.by_identity((SELECT identity FROM weir.outbox LIMIT 1))`); n != 2 {
+		t.Errorf("want both items under their identity, got %d", n)
+	}
+}
+
+// The items of release 0.1.0 have no hash. The upgrade gives them one, over several steps, and changes nothing else.
+func TestUpgradeHashesOldItems(t *testing.T) {
+	pgtest.LongCore(t)
+	db := pgtest.New(t)
+	upTo(t, db, 130)
+	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
+	db.Exec(t, usage("a", "1")+`;
+		INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) SELECT 't', n, 'test', '{}' FROM generate_series(1, 10010) n`)
+	db.Exec(t, `
+		ALTER TABLE weir.deliveries DISABLE TRIGGER transition;
+		UPDATE weir.deliveries SET identity_hash = NULL, state = 'rejected', from_state = 'leased', last_error = 'no' WHERE id % 1000 = 1;
+		ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
+	const items = `SELECT md5(string_agg(concat(id, state, from_state, last_error), '' ORDER BY id)) FROM weir.items`
+	before := one[string](t, db, items)
+	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+		t.Fatal(err)
+	}
+	if one[string](t, db, items) != before {
+		t.Error("the upgrade has changed items")
+	}
+	if n := one[int](t, db, `SELECT count(*) FROM weir.outbox o, weir.by_identity(o.identity)`); n != 10011 {
+		t.Errorf("%d items are found by their identity, want 10011", n)
+	}
+	if inherited, err := machine.Inherited(t.Context(), db.Pool()); err != nil || !inherited {
+		t.Errorf("want the oldest item to count as inherited, got %v, %v", inherited, err)
+	}
+	for _, level := range levels {
+		if code := commit(t, session(t, db, level), usage("a", "2")); code != "WE001" {
+			t.Errorf("%s: the twin of an item that had no hash: got %q", level, code)
+		}
+	}
+	if pg := refusal(t, db, `UPDATE weir.deliveries SET identity_hash = 1 WHERE id = 1`); pg == nil || pg.Code != "23001" {
+		t.Errorf("after the upgrade, setting a hash: want it refused, got %v", pg)
 	}
 }
 

@@ -4,7 +4,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
+
+	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/pressly/goose/v3"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -21,7 +25,28 @@ func usages(n int) []Item {
 
 // A bulk and its repeat go by the index, although the connection has plans from when the outbox was small.
 func TestBulkIntoASmallOutbox(t *testing.T) {
-	db := pgtest.Migrated(t)
+	t.Run("current schema", func(t *testing.T) { bulkIntoASmallOutbox(t, pgtest.Migrated(t), false) })
+	t.Run("earlier schema", func(t *testing.T) { bulkIntoASmallOutbox(t, earlierSchema(t), true) })
+}
+
+// earlierSchema returns a database with the schema of release 0.12.0.
+func earlierSchema(t *testing.T) *pgtest.DB {
+	pgtest.Long(t)
+	db := pgtest.New(t)
+	db.Exec(t, `CREATE SCHEMA weir`)
+	pool := stdlib.OpenDBFromPool(db.Pool())
+	defer pool.Close()
+	provider, err := goose.NewProvider(goose.DialectPostgres, pool, os.DirFS("../migrations/history"), goose.WithTableName("weir.migrations"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := provider.UpTo(t.Context(), 130); err != nil {
+		t.Fatal(err)
+	}
+	return db
+}
+
+func bulkIntoASmallOutbox(t *testing.T, db *pgtest.DB, smallCallsScan bool) {
 	items := usages(2000)
 	tx := begin(t, db)
 	mustEnqueue(t, tx, items[:10]...)
@@ -39,7 +64,7 @@ func TestBulkIntoASmallOutbox(t *testing.T) {
 		return n
 	}
 	before := scans()
-	if before == 0 {
+	if smallCallsScan && before == 0 {
 		t.Fatal("want small calls that scan the outbox")
 	}
 	mustEnqueue(t, tx, items...)
@@ -50,7 +75,7 @@ func TestBulkIntoASmallOutbox(t *testing.T) {
 }
 
 func TestBulkLeavesTheSettings(t *testing.T) {
-	db := pgtest.Migrated(t)
+	db := earlierSchema(t)
 	tx := begin(t, db)
 	if _, err := tx.Exec(t.Context(), `SET LOCAL enable_seqscan = on; SET LOCAL jit = on`); err != nil {
 		t.Fatal(err)

@@ -22,8 +22,8 @@
 //   - A different payload under the same identity returns ErrPayloadMismatch: it is never dropped silently.
 //   - Payloads reach Postgres with every digit of their JSON.
 //   - Names are compared byte by byte, so an item whose texts contain invisible characters is refused (see Validate).
-//   - One round trip for a call; another if some of its items exist already, and two more for 100 items or more. A call
-//     may carry some thousands of items.
+//   - One round trip for a call; another if some of its items exist already, and two if all do. A call may carry some
+//     thousands of items. The schemas of earlier releases work too, with up to four round trips more.
 //
 // # Failures
 //
@@ -36,19 +36,19 @@
 //
 // # Privileges
 //
-// The producer's role needs USAGE on schema weir, INSERT on the columns of weir.outbox except id and inserted_at, and
-// SELECT on its columns id, identity and payload. A plain INSERT without this package doesn't need SELECT.
+// The producer's role needs USAGE on schema weir, INSERT on the columns of weir.outbox except id and inserted_at,
+// SELECT on its columns id, identity and payload, and EXECUTE on weir.existing_item. A plain INSERT needs only the first two.
 //
 // # Isolation, checks and privileges
 //
 // Enqueueing works at every isolation level. Under SERIALIZABLE, new items and new raw usage add no conflicts between
-// transactions. Looking up a repeat is a read like any other, and so is each enqueue while the outbox has items from
-// release 0.1.0.
+// transactions. Looking up a repeat is a read like any other.
 //
 // The check of payloads applies to the lanes that running relays announce as type stripe, and to the lane stripe unless
 // one gives it another type. While no relay runs, items of other lanes enter unchecked. The relay checks each before it
 // sends it, but allows more than 50 dimensions if they are short. In every lane, a payload has at most 1 MiB.
 //
-//   - A producer without SELECT can still test a guess at a payload, since enqueuing another one is an error.
+//   - A producer without SELECT can still test a guess at a payload, since enqueuing another one is an error
+//     that names the keys which differ.
 //   - Triggers refuse an UPDATE of weir.outbox even to the owner, and a DELETE of only one of an item's two rows.
 package outbox

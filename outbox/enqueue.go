@@ -38,15 +38,8 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 }
 
 // The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
-// OFFSET 0 and LIMIT 1 keep a look-up by index for each item. A plain join could be planned, and cached, as a scan of the
-// whole outbox.
 const (
-	// insert adds the new items, in their order. It leaves out existing ones: if the payload of one differs, weir.outbox
-	// would raise an error and end the transaction, and the caller should learn of it without that.
-	//
-	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
-	// rows back instead, if it can. The last column says so.
-	insert = `
+	insertWhere = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
 SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
@@ -55,22 +48,33 @@ SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mod
        first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
- WHERE first
-   AND CASE WHEN current_setting('transaction_isolation') = 'serializable' AND to_regproc('weir.stage_item') IS NOT NULL
-            THEN set_config('weir.twins', 'skip', true) IS NOT NULL
-            ELSE NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0) END
+ WHERE first`
+	returning = `
     ON CONFLICT DO NOTHING
 RETURNING id, identity, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'`
+
+	// insert adds the new items, in their order. It asks the schema to omit existing ones: if the payload of one differs,
+	// weir.outbox would raise an error and end the transaction, and the caller should learn of it without that.
+	//
+	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
+	// rows back instead. The last column says so. In an earlier schema, insert adds nothing.
+	insert = insertWhere + `
+   AND CASE WHEN NOT ` + schemaIsCurrent + ` THEN false
+            WHEN current_setting('transaction_isolation') = 'serializable' THEN set_config('weir.twins', 'skip', true) IS NOT NULL
+            ELSE set_config('weir.twins', 'omit', true) IS NOT NULL END` + returning
 
 	// skipped returns the ids of the rows that the schema has taken back.
 	skipped = `SELECT unnest(current_setting($1::text)::bigint[])`
 
 	// find returns the existing items, also those of a transaction that has committed while insert waited for it.
 	find = `
-SELECT g.n, o.id, o.payload <> g.payload
-  FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb)
- CROSS JOIN LATERAL (SELECT id, payload FROM weir.outbox WHERE identity = decode(g.hash, 'hex') LIMIT 1) o`
+SELECT g.n, o.id, o.differs
+  FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb),
+       weir.existing_item(decode(g.hash, 'hex'), g.payload) o`
 )
+
+// statements are an insert and a find that suit a schema.
+type statements struct{ insert, find string }
 
 // runs limits the runs of insert and find. Each further run means that an item was removed between the two.
 const runs = 10
@@ -93,22 +97,15 @@ func enqueue(ctx context.Context, items []Item, run anytx.Runner) (receipts []Re
 	if err != nil {
 		return nil, err
 	}
-	if len(items) < bulk {
-		return write(lines, firsts, run)
-	}
-	run, restore, err := forBulk(run)
-	if err != nil {
-		return nil, fmt.Errorf("enqueue: %w", err)
-	}
-	receipts, err = write(lines, firsts, run)
-	if failed := restore(); failed != nil && receipts != nil { // without receipts, err says more
-		return nil, fmt.Errorf("enqueue: %w", failed)
+	receipts, err = write(lines, firsts, statements{insert, find}, run)
+	if errors.Is(err, errEarlierSchema) {
+		return writeEarlier(lines, firsts, run)
 	}
 	return receipts, err
 }
 
 // write runs the statements until each item has its id.
-func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
+func write(lines []line, firsts map[string]int, queries statements, run anytx.Runner) ([]Receipt, error) {
 	var mismatched []Mismatch
 	var skipping bool
 	receipts := make([]Receipt, len(lines))
@@ -144,9 +141,14 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 		if err != nil {
 			return nil, fmt.Errorf("enqueue: %w", err)
 		}
-		query, row := insert, inserted
+		query, row := queries.insert, inserted
 		if step%2 == 1 {
-			query, row = find, found
+			query, row = queries.find, found
+		}
+		if step == 1 && query == find && len(missing) == len(lines) {
+			if err := requireCurrentSchema(run); err != nil {
+				return nil, fmt.Errorf("enqueue: %w", err)
+			}
 		}
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))

@@ -46,7 +46,8 @@ func (e *PayloadMismatchError) Error() string {
 		fmt.Fprintf(&b, " item %d (%s, id %d)", m.Index, m.SubjectRef, m.ID)
 	}
 	return "outbox: already there with another payload:" + b.String() +
-		": a changed payload needs a subject_ref of its own; send the difference as a correction"
+		": if its timestamp differs, send the event's own time instead of the clock's, and keep the subject_ref; " +
+		"any other change needs a subject_ref of its own: send the difference as a correction"
 }
 
 // Is makes errors.Is(err, ErrPayloadMismatch) true.

@@ -4,9 +4,9 @@
 -- means that an argument differs, or that retention has removed the item.
 SELECT e.event_id, d.state
   FROM public.event_outbox e
-  LEFT JOIN weir.outbox o ON o.identity = weir.identity(
+  LEFT JOIN weir.by_identity(weir.identity(
        tenant_key => e.aggregate_id::text, subject_kind => e.event_type,
        subject_ref => 'public.event_outbox:' || e.outbox_id,
-       exporter => 'events', destination_account => '', mode => 'live', mapping_version => '1')
+       exporter => 'events', destination_account => '', mode => 'live', mapping_version => '1')) o ON true
   LEFT JOIN weir.deliveries d ON d.id = o.id
  WHERE e.sent_at > now() - interval '1 hour';

@@ -32,10 +32,10 @@ WITH made AS (
            CAST(from_at + (n - 1) * interval '1 second' AS timestamptz) at
      WHERE w.meter = 'calls'
      ORDER BY at
- RETURNING id, inserted_at
+ RETURNING id, inserted_at, hashtextextended(encode(identity, 'hex'), 0) AS hash
 )
-INSERT INTO weir.deliveries (id, exporter, state, from_state, attempts, lease_token, first_attempt_at, accepted_at)
-SELECT id, 'stripe', 'accepted', 'leased', 1, 1, inserted_at, inserted_at FROM made`, hours, seconds, busyHour.Format(time.RFC3339)))
+INSERT INTO weir.deliveries (id, identity_hash, exporter, state, from_state, attempts, lease_token, first_attempt_at, accepted_at)
+SELECT id, hash, 'stripe', 'accepted', 'leased', 1, 1, inserted_at, inserted_at FROM made`, hours, seconds, busyHour.Format(time.RFC3339)))
 }
 
 func (w *world) skipping() Config {

@@ -146,9 +146,8 @@ WITH meters AS MATERIALIZED (
 )
 SELECT (SELECT json_agg(w) FROM (SELECT ` + windowSQL + ` FROM windows w ORDER BY from_at, dimensions) w) AS windows,
        (SELECT json_agg(json_build_object('id', o.id, 'state', d.state, 'value', o.payload -> 'value') ORDER BY o.id)
-          FROM weir.outbox o
-          JOIN weir.deliveries d USING (id)
-         WHERE o.identity = ANY (ARRAY(SELECT identity FROM identities))) AS items,
+          FROM identities i, weir.by_identity(i.identity) o
+          JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])) AS items,
        p.*
   FROM (SELECT) one
   LEFT JOIN (SELECT found AS provider, checked_at AS comparedat, true AS differs

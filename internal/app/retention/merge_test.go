@@ -27,9 +27,10 @@ WITH o AS (
            jsonb_build_object('customer', tenant_key, 'meter', 'tokens', 'value', '1', 'timestamp', from_at)
       FROM weir.windows w, weir.address(w), generate_series(1, revision) n
      ORDER BY n
- RETURNING id, inserted_at
+ RETURNING id, inserted_at, hashtextextended(encode(identity, 'hex'), 0) AS hash
 )
-INSERT INTO weir.deliveries (id, exporter, state, accepted_at) SELECT id, 'stripe', 'accepted', inserted_at FROM o`, customers, items))
+INSERT INTO weir.deliveries (id, identity_hash, exporter, state, accepted_at)
+SELECT id, hash, 'stripe', 'accepted', inserted_at FROM o`, customers, items))
 }
 
 const confirmAllSQL = `

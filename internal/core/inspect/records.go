@@ -54,7 +54,7 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 		return 0, &NameError{Name: name}
 	}
 	id, err := fetch.Value[int64](ctx, db, "find "+name,
-		`SELECT id FROM weir.outbox WHERE identity = $1`, identity[:])
+		`SELECT id FROM weir.by_identity($1) LIMIT 1`, identity[:])
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, machine.ErrNotFound)
 	}

@@ -58,9 +58,9 @@ SELECT o.id, (whole).revision
         OFFSET 0) w,
        LATERAL (SELECT * FROM weir.address(whole) OFFSET 0) a,
        LATERAL (SELECT id
-                  FROM weir.outbox
-                 WHERE identity = weir.identity((whole).tenant_key, 'window', ref || '/1', $1, address ->> 'account',
-                                                address ->> 'mode', a.mapping_version)
+                  FROM weir.by_identity(weir.identity(
+                       (whole).tenant_key, 'window', ref || '/1', $1, address ->> 'account',
+                       address ->> 'mode', a.mapping_version))
                  LIMIT 1) o
  ORDER BY o.id`
 

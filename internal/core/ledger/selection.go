@@ -100,8 +100,8 @@ func ByID(ids []int64) Selection {
 }
 
 func byIdentity(identities [][]byte) Selection {
-	return Selection{name: "items by identity", from: fromOutboxSQL}.
-		with(`WHERE o.identity = ANY (@identities)`, "identities", identities)
+	return Selection{name: "items by identity", from: joinedSQL}.
+		with(`WHERE d.id = ANY (ARRAY(SELECT id FROM weir.by_identities(@identities)))`, "identities", identities)
 }
 
 // Among leaves only the items with these ids.

@@ -26,8 +26,7 @@ const RowSQL = `starts_with(s.event_id, 'weir_')`
 
 // ItemSQL joins such a row s to its item o and d, as long as that is neither confirmed nor rejected.
 const ItemSQL = `
-LATERAL (SELECT id, payload FROM weir.outbox
-          WHERE identity = CASE WHEN ` + RowSQL + ` THEN decode(substr(s.event_id, 6), 'hex') END OFFSET 0) o,
+LATERAL (SELECT id, payload FROM weir.by_identity(CASE WHEN ` + RowSQL + ` THEN decode(substr(s.event_id, 6), 'hex') END) OFFSET 0) o,
 LATERAL (SELECT FROM weir.deliveries WHERE id = o.id AND state = 'accepted' OFFSET 0) d`
 
 const openSQL = `FROM weir.suspects s, ` + ItemSQL + ` WHERE s.settled_at IS NULL AND ` + RowSQL

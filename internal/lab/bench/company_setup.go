@@ -244,7 +244,8 @@ SELECT setval('weir.outbox_id_seq', max(id)) FROM weir.outbox;
 
 INSERT INTO weir.deliveries (id, identity_hash, exporter, state, from_state, lease_token, attempts,
                              next_attempt_at, first_attempt_at, accepted_at, confirmed_at)
-SELECT id, id, 'stripe', CASE WHEN confirmed IS NULL THEN 'accepted' ELSE 'confirmed' END,
+SELECT id, (SELECT hashtextextended(encode(identity, 'hex'), 0) FROM weir.outbox o WHERE o.id = past.id),
+       'stripe', CASE WHEN confirmed IS NULL THEN 'accepted' ELSE 'confirmed' END,
        CASE WHEN confirmed IS NULL THEN 'leased' ELSE 'accepted' END, 1, 1, sent, sent, sent, confirmed
   FROM past;
 

@@ -39,7 +39,8 @@ SELECT id, tenant, 'window',
 SELECT setval('weir.outbox_id_seq', max(id)) FROM weir.outbox`, `
 UPDATE weir.home SET since = now() - ({years} + 1) * interval '1 year', seen_at = now()`, `
 INSERT INTO weir.deliveries (id, identity_hash, exporter, state, from_state, lease_token, attempts, next_attempt_at, first_attempt_at, accepted_at, confirmed_at)
-SELECT id, id, lane, CASE WHEN confirmed THEN 'confirmed' ELSE 'accepted' END, CASE WHEN confirmed THEN 'accepted' ELSE 'leased' END,
+SELECT id, (SELECT hashtextextended(encode(identity, 'hex'), 0) FROM weir.outbox o WHERE o.id = history.id),
+       lane, CASE WHEN confirmed THEN 'confirmed' ELSE 'accepted' END, CASE WHEN confirmed THEN 'accepted' ELSE 'leased' END,
        1, 1, sent, sent, sent, CASE WHEN confirmed THEN sent + interval '20 minutes' END
   FROM history`, `
 INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, emitted, revision,

@@ -64,7 +64,7 @@ func (c *company) leaveBacklog(hours int) time.Time {
 ALTER TABLE weir.outbox ENABLE TRIGGER stage;
 SET LOCAL session_replication_role = replica;
 INSERT INTO weir.deliveries (id, exporter, state, from_state, attempts, lease_token, first_attempt_at, accepted_at, identity_hash)
-SELECT id, exporter, 'accepted', 'leased', 1, 1, inserted_at, inserted_at, hashint8extended(id, 0) FROM weir.outbox`)
+SELECT id, exporter, 'accepted', 'leased', 1, 1, inserted_at, inserted_at, hashtextextended(encode(identity, 'hex'), 0) FROM weir.outbox`)
 	c.exec(`VACUUM ANALYZE weir.outbox, weir.deliveries`)
 	c.must(c.server.Clock.Jump(end.Add(4*day + 10*time.Minute)))
 	return end

@@ -36,12 +36,14 @@ CREATE TABLE weir.deliveries (
 
     -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here. The
     -- index also tells a producer of an item that its snapshot hides, or that it may not read: see weir.stage_item().
+    -- It is the only one that finds an item by its identity: see weir.by_identity().
     identity_hash     bigint,
 
     -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
     cleared_at        timestamptz,
     mapping_id        bigint,                                                -- weir.mappings.id, set and cleared with first_attempt_at; NULL if none was noted
     streamed          boolean,                                               -- its route to Stripe, which every repeat takes; NULL: none yet
+    inherited         boolean,                                               -- true: release 0.1.0 enqueued it
 
     CONSTRAINT deliveries_pkey PRIMARY KEY (id)
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
@@ -59,8 +61,6 @@ CREATE INDEX deliveries_duplicate_idx ON weir.deliveries (exporter, id) WHERE st
         AND confirmed_at IS NULL;
 
 CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash);
-
-CREATE INDEX deliveries_inherited_idx ON weir.deliveries (id) WHERE identity_hash IS NULL;
 
 -- Sweeps: the open items of one exporter, in id order. Each stays as long as its item is open.
 CREATE INDEX deliveries_open_idx ON weir.deliveries (exporter, id) WHERE open;

@@ -28,7 +28,7 @@ func paddings(text string) []string {
 const existingSQL = `
 SELECT g.n - 1
   FROM unnest($1::text[]) WITH ORDINALITY g (identifier, n)
- CROSS JOIN LATERAL (SELECT id FROM weir.outbox WHERE identity = decode(substr(g.identifier, length('weir_') + 1), 'hex') LIMIT 1) o`
+ CROSS JOIN LATERAL (SELECT id FROM weir.existing_item(decode(substr(g.identifier, length('weir_') + 1), 'hex'), NULL) LIMIT 1) o`
 
 // existing returns the places of the identifiers that are in the outbox.
 func existing(ctx context.Context, tx pgx.Tx, identifiers []string) ([]int, error) {

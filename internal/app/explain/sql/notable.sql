@@ -9,8 +9,7 @@ SELECT ARRAY(
         UNION
        SELECT o.id
          FROM unnest($4::text[]) cancelled, LATERAL (
-              SELECT id FROM weir.outbox
-               WHERE identity = decode(substring(cancelled FROM '^weir_([0-9a-f]{64})$'), 'hex')
+              SELECT id FROM weir.by_identity(decode(substring(cancelled FROM '^weir_([0-9a-f]{64})$'), 'hex'))
                LIMIT 1) o
         UNION -- of levels and peaks, whose totals don't add up
        SELECT item.id

@@ -146,7 +146,7 @@ func collisions(ctx context.Context, d, other Listed) (lost []Lost, err error) {
 		for _, item := range page {
 			ours[string(item.Identity)], identities, after = item, append(identities, item.Identity), item.ID
 		}
-		both, err := read(other, "o.identity = ANY ($1) ORDER BY o.id", identities)
+		both, err := read(other, "o.id = ANY (ARRAY(SELECT id FROM weir.by_identities($1))) ORDER BY o.id", identities)
 		if err != nil {
 			return nil, err
 		}

@@ -113,9 +113,9 @@ SELECT item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.co
        weir.cutover(item.tenant_key, item.meter, item.first_at) c
  WHERE c.copy ->> 'lane' <> item.address ->> 'lane'
    AND (SELECT true
-          FROM weir.outbox o
-         WHERE o.identity = weir.identity(item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account',
-                                          item.address ->> 'mode', c.copy ->> 'mapping_version')
+          FROM weir.by_identity(weir.identity(
+               item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account',
+               item.address ->> 'mode', c.copy ->> 'mapping_version')) o
          LIMIT 1) IS NULL`
 
 // enqueue inserts the items in the order of their timestamps, and numbers them.

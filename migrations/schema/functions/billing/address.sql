@@ -71,13 +71,12 @@ SELECT ref, mapping_version, configured, coalesce(
                        item.payload - '{value,timestamp,dimensions}'::text[]
                        || jsonb_build_object('lane', item.exporter, 'account', item.destination_account, 'mode', item.mode)
                   FROM sent, LATERAL (
-                       SELECT *
-                         FROM weir.outbox
-                        WHERE identity = ANY (ARRAY(
-                              SELECT weir.identity(w.tenant_key, 'window', sent.next_ref, coalesce(sent.destination ->> 'lane', as_configured.lane),
-                                                   either_account, either_mode, as_configured.mapping_version)
-                                FROM unnest(ARRAY[sent.destination ->> 'account', as_configured.account]) either_account,
-                                     unnest('{live,test}'::text[]) either_mode))
+                       SELECT o.*
+                         FROM unnest(ARRAY[sent.destination ->> 'account', as_configured.account]) either_account,
+                              unnest('{live,test}'::text[]) either_mode,
+                              weir.by_identity(weir.identity(
+                              w.tenant_key, 'window', sent.next_ref, coalesce(sent.destination ->> 'lane', as_configured.lane),
+                              either_account, either_mode, as_configured.mapping_version)) o
                         LIMIT 1) item)
             SELECT destination FROM sent WHERE depth = (SELECT max(depth) FROM sent)) END,
        w.destination,

@@ -21,7 +21,7 @@ BEGIN
     -- The joins allow only look-ups by index, also in a plan that was made while the tables were empty.
     WITH late AS MATERIALIZED (
         SELECT d.id, (SELECT min(s.detail) FROM weir.suspects s WHERE s.identity = o.identity AND s.settled_at IS NULL) AS detail
-          FROM (SELECT id, identity FROM weir.outbox WHERE identity = ANY (named) OFFSET 0) o
+          FROM (SELECT id, identity FROM weir.by_identities(named) OFFSET 0) o
           JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
          WHERE d.state = 'accepted'
          ORDER BY d.id + 0
@@ -37,7 +37,7 @@ BEGIN
     WITH over AS MATERIALIZED (
         SELECT s.id
           FROM weir.suspects s
-         CROSS JOIN LATERAL (SELECT id FROM weir.outbox WHERE identity = s.identity OFFSET 0) o
+         CROSS JOIN LATERAL (SELECT id FROM weir.by_identity(s.identity) OFFSET 0) o
          CROSS JOIN LATERAL (SELECT state FROM weir.deliveries WHERE id = o.id LIMIT 1) d
          WHERE s.identity = ANY (named)
            AND s.settled_at IS NULL

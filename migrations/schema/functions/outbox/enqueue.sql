@@ -23,14 +23,13 @@ BEGIN
         RETURNING id INTO item;
         EXIT WHEN FOUND;
         SELECT o.id INTO item
-          FROM weir.outbox o
-         WHERE o.identity = weir.identity(tenant_key, subject_kind, subject_ref, exporter,
-                                          destination_account, mode, mapping_version);
+          FROM weir.existing_item(weir.identity(tenant_key, subject_kind, subject_ref, exporter,
+                                                destination_account, mode, mapping_version), payload) o;
         EXIT WHEN FOUND;
     END LOOP;
     IF item IS NULL THEN
         RAISE EXCEPTION 'weir.enqueue: item % is neither new nor visible', subject_ref
-            USING ERRCODE = 'no_data_found', HINT = 'Check the triggers and policies on weir.outbox.';
+            USING ERRCODE = 'no_data_found', HINT = 'Check the triggers on weir.outbox. If rows came in past them, run weir mend.';
     END IF;
     unfit := set_config('weir.unfit', before, true);
     RETURN item;

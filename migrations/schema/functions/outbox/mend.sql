@@ -17,14 +17,16 @@ BEGIN
               HINT = 'What is missing may be on its way: wait until it has come.';
     END IF;
     INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
-    SELECT o.id, hashtextextended(encode(o.identity, 'hex'), CASE WHEN o.taken THEN o.id ELSE 0 END), o.exporter,
+    SELECT o.id, o.free_hash, o.exporter,
            CASE WHEN o.reason IS NULL THEN 'pending' ELSE 'quarantined' END, o.reason,
            o.order_key, CASE WHEN o.order_key IS NULL THEN o.source ELSE coalesce(o.source, '') END
-      FROM (SELECT *, CASE WHEN taken OR inserted_at < clock_timestamp() - interval '23 hours'
+      FROM (SELECT *, CASE WHEN free_hash <> hash OR inserted_at < clock_timestamp() - interval '23 hours'
                            THEN coalesce(quarantine_reason, 'unstaged') ELSE quarantine_reason END AS reason
               FROM weir.outbox,
-                   LATERAL (SELECT EXISTS (SELECT FROM weir.deliveries
-                                            WHERE identity_hash = hashtextextended(encode(identity, 'hex'), 0)) AS taken) t
+                   hashtextextended(encode(identity, 'hex'), 0) hash,
+                   LATERAL (SELECT coalesce(max(identity_hash) + 1, hash) AS free_hash -- see weir.by_identity()
+                              FROM weir.deliveries
+                             WHERE identity_hash BETWEEN hash AND hash + 1000) f
              WHERE id = ANY (ids)) o
      WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id)
      ORDER BY o.id

@@ -24,6 +24,8 @@ BEGIN
                  WHERE NOT weir.stage_item(i, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'))::text, true);
         PERFORM set_config('weir.twins', '', true);
         RETURN NEW;
+    ELSIF current_setting('weir.twins', true) = 'omit' THEN
+        PERFORM set_config('weir.twins', '', true);
     END IF;
 
     INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
@@ -47,7 +49,7 @@ BEGIN
     -- After the insert, which has waited for others: now their rows can be seen. Nearly all items are staged and unknown,
     -- and cost no more than this query. It makes one row of each item and two of a known one, since an aggregate is dearer
     -- to set up. OFFSET 0 and LIMIT 1 keep each look-up one by index.
-    PERFORM generate_series(0, (EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)
+    PERFORM generate_series(0, (EXISTS (SELECT FROM weir.by_identity(i.identity) o WHERE o.id <> i.id)
                                 OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
                                 OR EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = i.tenant_key COLLATE "C" OFFSET 0))::int)
        FROM inserted i;
@@ -56,16 +58,14 @@ BEGIN
         RETURN NEW;
     END IF;
 
-    SELECT o.id, i.subject_ref
+    SELECT o.id, i.subject_ref, o.payload AS stored, i.payload AS given
       INTO twin
-      FROM inserted i
-     CROSS JOIN LATERAL (SELECT o.id FROM weir.outbox o WHERE o.identity = i.identity AND o.payload <> i.payload LIMIT 1) o
+      FROM inserted i, weir.by_identity(i.identity) o
+     WHERE o.payload <> i.payload
      ORDER BY o.id
      LIMIT 1;
     IF FOUND THEN
-        RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', twin.id, twin.subject_ref
-            USING ERRCODE = 'WE001',
-                  HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
+        PERFORM weir.refuse_twin(twin.id, twin.subject_ref, twin.stored, twin.given);
     END IF;
     -- An item that was removed may have been billed. An old snapshot still shows its row instead of its identity.
     UPDATE weir.deliveries d
@@ -76,7 +76,7 @@ BEGIN
            SELECT i.id
              FROM inserted i
             WHERE EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
-               OR EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i.identity AND o.id <> i.id OFFSET 0)));
+               OR EXISTS (SELECT FROM weir.by_identity(i.identity) o WHERE o.id <> i.id)));
     UPDATE weir.deliveries d
        SET state = 'quarantined',
            from_state = d.state,

@@ -11,9 +11,9 @@ CREATE OR REPLACE FUNCTION weir.stage_item(item record, skip boolean)
  SET jit TO 'off'
 AS $function$
 DECLARE
-    twin   bigint;
+    twin   record;
     probe  tid; -- our own row in weir.removed_items, which proves that there is no other
-    seed   bigint := 0;
+    hash   bigint := hashtextextended(encode(item.identity, 'hex'), 0);
     staged boolean;
     reason text := item.quarantine_reason;
     error  text;
@@ -21,12 +21,8 @@ BEGIN
     PERFORM weir.check_item(item);
     LOOP
         INSERT INTO weir.deliveries (id, identity_hash, exporter, state, order_key, source)
-        SELECT item.id, hashtextextended(encode(item.identity, 'hex'), seed), item.exporter, 'pending', item.order_key,
-               CASE WHEN item.order_key IS NULL THEN item.source ELSE coalesce(item.source, '') END
-         WHERE CASE WHEN (SELECT min(id) FROM weir.deliveries WHERE identity_hash IS NULL) > 0 -- those must be read
-                    THEN NOT EXISTS (SELECT FROM weir.outbox o
-                                      WHERE o.identity = item.identity AND o.payload <> item.payload)
-                    ELSE true END
+        VALUES (item.id, hash, item.exporter, 'pending', item.order_key,
+                CASE WHEN item.order_key IS NULL THEN item.source ELSE coalesce(item.source, '') END)
             ON CONFLICT DO NOTHING;
         staged := FOUND;
         EXIT WHEN staged;
@@ -35,14 +31,12 @@ BEGIN
             RAISE EXCEPTION 'weir.outbox: id % is taken, since the sequence stood behind', item.id
                 USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
         END IF;
-        SELECT o.id INTO twin FROM weir.outbox o WHERE o.identity = item.identity AND o.id <> item.id LIMIT 1;
+        SELECT o.id, o.payload INTO twin FROM weir.by_identity(item.identity) o LIMIT 1;
         EXIT WHEN FOUND;
-        seed := seed + 1; -- another identity has this hash
+        hash := hash + 1; -- another identity has this one: see weir.by_identity()
     END LOOP;
     IF NOT staged AND NOT skip THEN
-        RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload', twin, item.subject_ref
-            USING ERRCODE = 'WE001',
-                  HINT = 'A changed payload needs a subject_ref of its own: send the difference as a correction.';
+        PERFORM weir.refuse_twin(twin.id, item.subject_ref, twin.payload, item.payload);
     END IF;
 
     INSERT INTO weir.removed_items (identity, exporter)

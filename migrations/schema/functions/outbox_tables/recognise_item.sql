@@ -29,7 +29,7 @@ BEGIN
             reference := concat(prefix, substr(item.subject_ref, length(own_prefix) + 1), '#' || nullif(number, 1));
             wanted := weir.identity(item.tenant_key, item.subject_kind, reference, item.exporter, item.destination_account,
                                     item.mode, item.mapping_version);
-            SELECT o.payload, o.row_created_at, o.due_at INTO known FROM weir.outbox o WHERE o.identity = wanted
+            SELECT o.payload, o.row_created_at, o.due_at INTO known FROM weir.by_identity(wanted) o
              UNION ALL
             SELECT NULL, r.row_created_at, NULL FROM weir.removed_items r WHERE r.identity = wanted;
             IF NOT FOUND THEN

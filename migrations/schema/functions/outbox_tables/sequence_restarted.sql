@@ -31,9 +31,8 @@ BEGIN
                    ) AND NOT EXISTS (
                    SELECT FROM (%s) i
                     WHERE weir.precise_time(i.row_created_at) = $2
-                       OR EXISTS (SELECT FROM weir.outbox o
-                                   WHERE o.identity = weir.identity(i.tenant_key, i.subject_kind, i.subject_ref, i.exporter,
-                                                                    i.destination_account, i.mode, i.mapping_version)
+                       OR EXISTS (SELECT FROM weir.by_identity(weir.identity(i.tenant_key, i.subject_kind, i.subject_ref, i.exporter,
+                                                                            i.destination_account, i.mode, i.mapping_version))
                                   OFFSET 0)))$sql$,
         entry.relation, entry.key, entry.settings ->> 'pending', weir.items_sql(entry, 'now()'))
        INTO unknown USING highest, (entry.moved_keys ->> 'created_at')::timestamptz;

@@ -19,11 +19,9 @@ SELECT item.*
               unnest(k.seconds[:w.revision], k.amounts[:w.revision]) m (seconds, value)
         UNION ALL
        SELECT o.id, o.inserted_at, (o.payload ->> 'timestamp')::timestamptz, (o.payload ->> 'value')::numeric
-         FROM weir.outbox o
-        WHERE o.identity = ANY (ARRAY(
-              SELECT weir.identity(w.tenant_key, 'window', ref || '/' || n, address ->> 'lane', address ->> 'account',
-                                   address ->> 'mode', a.mapping_version)
-                FROM generate_series(w.revision - w.revision % 1000000 + 1, w.revision) n))
+         FROM generate_series(w.revision - w.revision % 1000000 + 1, w.revision) n,
+              weir.by_identity(weir.identity(w.tenant_key, 'window', ref || '/' || n, address ->> 'lane', address ->> 'account',
+                                             address ->> 'mode', a.mapping_version)) o
        OFFSET 0) item
 OFFSET 0
 $function$;

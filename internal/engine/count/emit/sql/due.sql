@@ -56,9 +56,9 @@ SELECT w.ctid::text AS place, w.source, w.tenant_key, w.meter, w.dimensions, w.a
        END IS TRUE AS spans_inserted_edge,
        w.tenant_key ~ '[^!-~]' AND weir.flaw(w.tenant_key) IS NOT NULL AS tenant_key_invalid,
        (SELECT true
-          FROM weir.outbox o
-         WHERE o.identity = weir.identity(w.tenant_key, 'window', route.subject_ref, route.address ->> 'lane',
-                                          route.address ->> 'account', route.address ->> 'mode', route.mapping_version)
+          FROM weir.by_identity(weir.identity(
+               w.tenant_key, 'window', route.subject_ref, route.address ->> 'lane',
+               route.address ->> 'account', route.address ->> 'mode', route.mapping_version)) o
          LIMIT 1) IS TRUE
        OR w.from_at < now() - interval '1 day' AND ( -- No younger window is merged.
           SELECT w.revision < cardinality(k.seconds)

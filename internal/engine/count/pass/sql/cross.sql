@@ -56,7 +56,7 @@ WITH due AS MATERIALIZED (
 ), new AS MATERIALIZED ( -- The outbox may have been restored without the crossings.
     SELECT r.*
       FROM reached r, weir.identity(r.tenant_key, 'threshold', r.subject_ref, r.exporter, '', r.mode, '1') i
-     WHERE NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = i OFFSET 0) AND NOT EXISTS (SELECT FROM weir.removed_items o WHERE o.identity = i OFFSET 0)
+     WHERE NOT EXISTS (SELECT FROM weir.by_identity(i) OFFSET 0) AND NOT EXISTS (SELECT FROM weir.removed_items o WHERE o.identity = i OFFSET 0)
 ), items AS (
     INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, mode, mapping_version, payload, source, order_key)
     SELECT tenant_key, 'threshold', subject_ref, exporter, mode, '1', payload, 'thresholds', tenant_key FROM new ORDER BY begins, step

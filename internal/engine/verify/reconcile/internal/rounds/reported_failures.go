@@ -17,10 +17,9 @@ UPDATE weir.suspects s
    AND s.settled_at IS NULL
    AND CASE WHEN s.identity IS NOT NULL
             THEN NOT EXISTS (
-                 SELECT FROM weir.outbox o
+                 SELECT FROM weir.by_identity(s.identity) o
                    JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
-                  WHERE o.identity = s.identity
-                    AND d.state NOT IN ('rejected', 'confirmed'))
+                  WHERE d.state NOT IN ('rejected', 'confirmed'))
             WHEN ` + unvouched.RowSQL + `
             THEN NOT EXISTS (SELECT FROM ` + unvouched.ItemSQL + `)
             ELSE s.reported_at < $2

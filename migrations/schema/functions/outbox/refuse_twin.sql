@@ -1,0 +1,21 @@
+-- Raises WE001: an item exists, and a row with its identity has another payload.
+CREATE OR REPLACE FUNCTION weir.refuse_twin(item bigint, subject_ref text, stored jsonb, given jsonb)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    keys text[] := ARRAY(SELECT key
+                           FROM jsonb_object_keys(stored || given) key
+                          WHERE stored -> key IS DISTINCT FROM given -> key
+                          ORDER BY key COLLATE "C");
+BEGIN
+    RAISE EXCEPTION 'weir.outbox: item % (%) is there with another payload: it differs in %',
+                    item, subject_ref, left(array_to_string(keys, ', '), 200)
+        USING ERRCODE = 'WE001',
+              HINT = CASE WHEN 'timestamp' = ANY (keys)
+                          THEN 'Send the event''s own time instead of now(), so that a repeat has the same payload. '
+                               'Keep the subject_ref: with a new one, the event is billed twice.'
+                          ELSE 'A changed payload needs a subject_ref of its own: send the difference as a correction.' END;
+END
+$function$;
