@@ -274,22 +274,35 @@ func waitUntilVisible(ctx context.Context, tx pgx.Tx) error {
 	})
 }
 
-// Count adds all items that tx sees to counts. It reads the whole table.
+// Count adds all items that tx sees to counts, also packed ones. It reads the whole table.
 func Count(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
 	if _, err := tx.Exec(ctx, "SET LOCAL enable_seqscan = on"); err != nil {
 		return err
 	}
-	return addCounts(ctx, tx, counts, ``)
+	return addCounts(ctx, tx, counts, countAllSQL)
 }
+
+const (
+	countAllSQL = `
+SELECT exporter, state, sum(n)::bigint
+  FROM (SELECT exporter, state, count(*) FROM weir.deliveries GROUP BY 1, 2
+         UNION ALL
+        SELECT exporter, unnest('{accepted,confirmed}'::text[]), unnest(ARRAY[sum(unconfirmed), sum(items - unconfirmed)])
+          FROM weir.packs
+         GROUP BY 1) c (exporter, state, n)
+ GROUP BY 1, 2
+ ORDER BY 3 DESC`
+
+	countOpenSQL = `SELECT exporter, state, count(*) FROM weir.deliveries WHERE open GROUP BY 1, 2 ORDER BY 3 DESC`
+)
 
 // countOpen adds the pending and leased items.
 func countOpen(ctx context.Context, tx pgx.Tx, counts machine.Counts) error {
-	return addCounts(ctx, tx, counts, `WHERE open`)
+	return addCounts(ctx, tx, counts, countOpenSQL)
 }
 
-func addCounts(ctx context.Context, tx pgx.Tx, counts machine.Counts, where string) error {
-	rows, _ := tx.Query(ctx,
-		`SELECT exporter, state, count(*) FROM weir.deliveries `+where+` GROUP BY exporter, state ORDER BY count(*) DESC`)
+func addCounts(ctx context.Context, tx pgx.Tx, counts machine.Counts, sql string) error {
+	rows, _ := tx.Query(ctx, sql)
 	var exporter string
 	var state machine.State
 	var n int64

@@ -176,6 +176,8 @@ func (c *Counter) Change(change *replication.Change) {
 	case replication.Removed:
 		t.delta.Add(exporter, change.State, -change.Count)
 		t.deleted -= change.Count
+	case replication.Packed:
+		t.delta.Add(exporter, change.State, change.Count)
 	case replication.Truncate:
 		t.reset() // the transaction's earlier changes are gone too
 		t.truncated = true

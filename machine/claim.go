@@ -40,6 +40,8 @@ type Claimer struct {
 	Runs Runs
 	// Routing chooses the items' routes.
 	Routing Routing
+	// Bills makes the claim set Item.Barred. A lane to a billing provider needs that, since its old items are packed.
+	Bills bool
 }
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
@@ -83,7 +85,7 @@ const fewItems, manyItems = 32, 1000
 // claimStatement returns the variant of a claim or sweep that the claimer needs. which are the parameters that select the
 // items.
 func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql string, args []any, err error) {
-	v := variant{order: c.Order, gaps: s.home.hasGaps(), others: len(c.Others) > 0, mapping: c.Scope.Mapping != nil}
+	v := variant{order: c.Order, gaps: s.home.hasGaps(), others: len(c.Others) > 0, mapping: c.Scope.Mapping != nil, bills: c.Bills}
 	parameters := append([]parameter{
 		{"exporter", c.Exporter},
 		{"owner", c.Owner},
@@ -161,7 +163,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 		columns = append(columns[:0], &it.ID, &it.Token, &it.Attempts, &it.PastHorizon, &it.FirstAttempt, &it.ClaimedAt,
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
-			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &streamed, &it.Follows)
+			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &streamed, &it.Barred, &it.Follows)
 		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
 			return nil, fmt.Errorf("claim: %w", err)
 		}

@@ -33,6 +33,18 @@ func lockReported(ctx context.Context, tx DB, from Destination, identities [][32
 	if len(identities) == 0 {
 		return nil, nil
 	}
+	named := column(identities, func(i *[32]byte) []byte { return i[:] })
+	found, err := lockUnpacked(ctx, tx, from, named)
+	if err != nil || len(found) == len(named) {
+		return found, err
+	}
+	if err := unpack(ctx, tx, named); err != nil {
+		return nil, err
+	}
+	return lockUnpacked(ctx, tx, from, named)
+}
+
+func lockUnpacked(ctx context.Context, tx DB, from Destination, identities [][]byte) ([]Reported, error) {
 	rows := fetch.Rows(ctx, tx, "read reported items", `
 SELECT d.id, o.identity, d.state
   FROM weir.by_identities($1) o
@@ -41,7 +53,7 @@ SELECT d.id, o.identity, d.state
    AND o.destination_account IN ('', $3)
    AND o.mode = $4
  ORDER BY d.id + 0
-   FOR UPDATE OF d`, column(identities, func(i *[32]byte) []byte { return i[:] }), from.Exporter, from.Account, from.Mode)
+   FOR UPDATE OF d`, identities, from.Exporter, from.Account, from.Mode)
 	return fetch.Fields(rows, func(r *Reported) []any { return []any{&r.ID, (*fetch.Digest)(&r.Identity), &r.State} })
 }
 
@@ -60,7 +72,12 @@ const originalSQL = `
 SELECT d.state, d.exporter, o.destination_account, o.mode,
        coalesce(extract(epoch FROM clock_timestamp() - coalesce(d.first_attempt_at, d.accepted_at)), 0)::float8
   FROM weir.by_identity($1) o
-  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])`
+  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
+ UNION ALL
+SELECT state, exporter, destination_account, mode,
+       extract(epoch FROM clock_timestamp() - coalesce(first_attempt_at, accepted_at))::float8
+  FROM weir.packed_by_identity(ARRAY[$1::bytea])
+ LIMIT 1`
 
 // Original finds an item by its identifier. It returns ErrNotFound if there is none, or if the identifier isn't weir's.
 func (s *Store) Original(ctx context.Context, identifier string) (Original, error) {
@@ -103,8 +120,11 @@ func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusa
 	var items []named
 	var id int64
 	var identity []byte
-	err := fetch.Rows(ctx, db, "read reported items",
-		`SELECT id, identity FROM weir.by_identities($1) ORDER BY id`,
+	err := fetch.Rows(ctx, db, "read reported items", `
+SELECT id, identity FROM weir.by_identities($1)
+ UNION ALL
+SELECT id, identity FROM weir.packed_by_identity($1)
+ ORDER BY 1`,
 		column(refusals, func(r *Refusal) []byte { return r.Identity[:] })).Each([]any{&id, &identity}, func() error {
 		items = append(items, named{causes[[32]byte(identity)], id})
 		return nil

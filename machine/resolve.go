@@ -31,7 +31,13 @@ RETURNING d.id`
 // are those under which the items were accepted: after a failover that lost commits, an id alone may be another item's.
 func (s *Store) Confirm(ctx context.Context, claims []Ref) ([]int64, error) {
 	_, ids, tokens := refs(claims)
-	return s.changed(ctx, "confirm", confirmSQL, ids, tokens)
+	confirmed, err := s.changed(ctx, "confirm", confirmSQL, ids, tokens)
+	if err != nil || len(confirmed) == len(ids) {
+		return confirmed, err
+	}
+	// ORDER: an item that is packed while the first statement waits for its row is found by the second.
+	packed, err := s.changed(ctx, "confirm", `SELECT * FROM weir.confirm_packed($1, $2)`, ids, tokens)
+	return append(confirmed, packed...), err
 }
 
 // ConfirmEach is Confirm, but returns apart.ErrUnchanged if it has skipped an item that is still accepted under its claim.
@@ -89,10 +95,27 @@ RETURNING d.id`
 // Report records that the provider refused the items after it had accepted them (T10). It returns the ids that it
 // changed. Items that were sent to another destination than from stay as they are.
 func (s *Store) Report(ctx context.Context, from Destination, refusals []Refusal) ([]int64, error) {
-	return s.changed(ctx, "report", reportSQL,
-		column(refusals, func(r *Refusal) []byte { return r.Identity[:] }),
-		column(refusals, func(r *Refusal) string { return r.Cause.String() }),
-		from.Exporter, from.Account, from.Mode)
+	identities := column(refusals, func(r *Refusal) []byte { return r.Identity[:] })
+	causes := column(refusals, func(r *Refusal) string { return r.Cause.String() })
+	reject := func() ([]int64, error) {
+		return s.changed(ctx, "report", reportSQL, identities, causes, from.Exporter, from.Account, from.Mode)
+	}
+	rejected, err := reject()
+	if err != nil || len(rejected) == len(refusals) {
+		return rejected, err
+	}
+	if err := unpack(ctx, s.db, identities); err != nil {
+		return rejected, err
+	}
+	unpacked, err := reject()
+	return append(rejected, unpacked...), err
+}
+
+// unpack puts packed items back into their tables. Call it after a statement has missed them: one that is packed while that
+// statement waits for its row is then found too.
+func unpack(ctx context.Context, db DB, identities [][]byte) error {
+	_, err := db.Exec(ctx, `SELECT weir.unpack($1)`, identities)
+	return fetch.Wrap("unpack items", err)
 }
 
 // Operator is the person who changes an item, and the reason. weir.operations keeps both.

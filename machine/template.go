@@ -30,6 +30,7 @@ type variant struct {
 	lost       bool // it may have lost commits: Home.Lost
 	others     bool // other relays can send other items: Claimer.Others
 	mapping    bool // the claim notes a Mapping
+	bills      bool // Claimer.Bills
 	bookmark   bool // searches begin at a bookmark
 	routes     bool // the claim stores a Route
 	lostRoutes bool // a lost history may have chosen routes
@@ -52,6 +53,8 @@ func (v variant) meets(condition string) bool {
 		return v.others
 	case "mapping":
 		return v.mapping
+	case "bills":
+		return v.bills
 	case "routes":
 		return v.routes
 	case "lost_routes":

@@ -51,6 +51,7 @@ type laneShared struct {
 	routing machine.Routing // without its Overflow
 	store   *machine.Store  // reads, and has the lane's policy; claims and settles use the store of home
 	log     *slog.Logger
+	packs   bool // it sends to a billing provider, so its old items are packed
 
 	due       *due.Lane      // which items to claim
 	flow      *schedule.Flow // how many items may be claimed and sent, and whether the lane is paused
@@ -126,6 +127,7 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	if err != nil {
 		return nil, err
 	}
+	shared.packs = old != nil
 	l := &lane{laneShared: shared}
 	l.bills.Store(c.bills())
 	l.settler = newSettler(shared, c)
@@ -191,6 +193,7 @@ func (l *laneShared) withHorizon(store *machine.Store) *machine.Store {
 // claimant describes this relay and lane to the store.
 func (l *laneShared) claimant() machine.Claimer {
 	c := machine.Claimer{Exporter: l.name, Owner: l.config.Owner, Order: l.order, Bytes: l.flow.PayloadsLeft(), Routing: l.routing}
+	c.Bills = l.packs
 	if l.peers != nil {
 		c.Owner = l.peers.Self().Owner // no other relay has that name
 		c.Scope, c.Others = l.peers.Scopes(l.name)

@@ -88,6 +88,10 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 
 // withhold returns the outcome of a claimed item that must not be sent now.
 func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) {
+	if it.Barred != "" {
+		const why = "an earlier item has its identity, and was sent"
+		return exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: it.Barred, Detail: why}, true
+	}
 	if !s.unrepeatable(it) { // once that is handed back, nothing says that its lease had expired
 		if it.Unread {
 			return handedBack(0, "the payloads before it fill the relay's memory"), true

@@ -9,6 +9,7 @@ import "github.com/weir-relay/weir/replication/internal/pgoutput"
 //	Update    the same, and the state before in From
 //	Delete    ID
 //	Removed   Exporter, State and Count
+//	Packed    the same; Count may be negative
 //	Truncate  none
 type Change = pgoutput.Change
 
@@ -21,5 +22,6 @@ const (
 	Update   = pgoutput.Update
 	Delete   = pgoutput.Delete
 	Removed  = pgoutput.Removed // announces the deletion of several rows
+	Packed   = pgoutput.Packed  // announces what packs gain or lose
 	Truncate = pgoutput.Truncate
 )

@@ -21,6 +21,8 @@
 -- These only in a lane to Stripe, which has two routes (route.sql):
 \set note_route ''
 \set routes ''
+-- This one only in a lane that bills, whose old items are packed (scope.sql):
+\set barred NULL::text
 -- And this one only after a failover or a restore (history.sql):
 \set unseen_attempt NULL::timestamptz
 
@@ -69,5 +71,6 @@ RETURNING d.id, d.lease_token, d.attempts,
           due.first_attempt_at IS NULL,                             -- Item.Untried
           d.cleared_at,
           CASE WHEN starts_with(d.last_error, 'left_to_others') THEN d.last_error ELSE '' END, -- Item.Refusals
-          d.streamed                                                -- Item.Route
+          d.streamed,                                               -- Item.Route
+          coalesce(:barred, '')                                     -- Item.Barred
           :follows;

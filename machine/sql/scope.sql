@@ -15,3 +15,10 @@
 -- part: note_mapping when mapping
 -- The claim that begins an item's first attempt notes the claimer's Mapping.
        mapping_id = CASE WHEN d.first_attempt_at IS NULL THEN :mapping_id ELSE d.mapping_id END,
+
+-- part: barred when bills
+-- Item.Barred. An insert doesn't look among packed identities for usage that is new, so each claim does.
+weir.repeat_reason(o.id, nullif(weir.packed_id(o.identity), o.id))
+
+-- part: barred
+NULL::text

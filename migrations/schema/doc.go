@@ -12,6 +12,7 @@
 // # Functions by subject
 //
 //	functions/outbox            enqueueing and checking items, their deliveries, and the inbox
+//	functions/packs             packing finished items, and reading and changing packed ones
 //	functions/usage             recording and importing usage, its partitions, its windows and its retention
 //	functions/billing           who pays, billing periods, cutovers, and where a window's items go
 //	functions/table_setup       followed tables: from the settings in usage.tables to their triggers

@@ -48,6 +48,7 @@ const (
 	mendRoom     = "Make room: start or speed up its consumers, or raise its limits"
 	mendOrderKey = "Abandon it. Enqueue it again with another order_key and a new subject_ref, unless somebody has done so"
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
+	mendPacked   = "Abandon it. If the producer only meant to repeat itself, let it send the event's own time. Send a real difference as a correction, with a subject_ref of its own"
 	mendRejected = "Change the payload or the destination as the item's last error asks, and send it again with weir replace"
 	mendMissing  = "Send it again with weir replace, unless somebody has billed it in another way"
 	mendUnknown  = "Ask whoever runs its producer or destination what the code means. Then send it with weir requeue, or give it up with weir abandon"
@@ -72,6 +73,7 @@ var reasons = map[string]struct {
 	machine.Held: {"Somebody has held it back with weir hold", "Release it when it may be sent", elsewhere},
 	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
 	"removed":    {"An item with its identity was removed, and may have been sent or written off", mendDoubt, elsewhere},
+	"repeated":   {"An earlier item has its identity, and was sent with another payload", mendPacked, elsewhere},
 	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
 
 	maybeSentBefore: {"Its row has the key of an earlier row of the outbox table, and may be that row", mendRepeat, elsewhere},

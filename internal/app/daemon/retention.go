@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/retention"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -46,9 +47,8 @@ type remover struct {
 // removingLane is a lane with its schedule.
 type removingLane struct {
 	retention.Lane
-	dueAt    time.Time
-	mergedAt time.Time
-	failure  error // of the latest try
+	dueAt   time.Time
+	failure error // of the latest try
 }
 
 func (w *work) remover() *remover {
@@ -116,7 +116,31 @@ func (r *remover) jobs() []job.Job {
 			return retention.Attempts(ctx, r.store, r.Settings.Retention.History)
 		}),
 		items,
+		{
+			Name:    "retention/packs",
+			Failure: "old items aren't packed",
+			Code:    "retention.failing",
+			Every:   r.Settings.Retention.Interval,
+			Ready:   r.ready,
+			Run:     r.pack,
+		},
 	}
+}
+
+// pack packs the finished items of the lanes that bill.
+func (r *remover) pack(ctx context.Context) (failed error) {
+	for name := range sorted.Map(r.Settings.Lanes) {
+		if !r.Settings.Bills(name) {
+			continue
+		}
+		packed, err := retention.Pack(ctx, r.Pool, name)
+		if packed > 0 {
+			r.log.Info("packed old items", "exporter", name, "items", packed)
+		}
+		failed = errors.Join(failed, err)
+	}
+	r.failing.WithLabelValues("packs").Set(metric.Flag(failed != nil && ctx.Err() == nil))
+	return failed
 }
 
 // ready reports whether rows may be removed: not in a copy, which somebody may have restored for the sake of its old
@@ -185,7 +209,7 @@ func (r *remover) readLanes(ctx context.Context) error {
 	return nil
 }
 
-// removeFrom removes and merges the old items of a lane, and sets when that is due again.
+// removeFrom removes the old items of a lane, and sets when that is due again.
 func (r *remover) removeFrom(ctx context.Context, l *removingLane) (removed int64) {
 	name := l.Rule.Lane
 	removed, l.failure = l.Remove(ctx)
@@ -193,16 +217,6 @@ func (r *remover) removeFrom(ctx context.Context, l *removingLane) (removed int6
 		r.unconfirmed.DeleteLabelValues(name)
 	} else {
 		r.unconfirmed.WithLabelValues(name).Set(float64(l.Unconfirmed))
-	}
-	usage := r.Settings.Usage
-	merges := usage.MergeAfter > 0 && len(usage.Meters) > 0 && r.Settings.Bills(name)
-	if merges && time.Since(l.mergedAt) >= l.Interval {
-		merged, err := retention.Merge(ctx, r.Pool, name, usage.MergeAfter)
-		if err == nil {
-			l.mergedAt = time.Now()
-		}
-		removed += merged
-		l.failure = errors.Join(l.failure, err)
 	}
 	pause := l.Pause()
 	if l.failure != nil {

@@ -68,8 +68,8 @@ func (l Ledger) findCancels(ctx context.Context, targets map[[32]byte]*Entry) er
 		times = append(times, t.At)
 	}
 	// Those of one batch are accepted at the same time, and every read must choose the same.
-	s := cancellations.Since(Earlier(times...)).
-		with(`AND o.payload ->> 'cancel' = ANY (@identifiers)`+byIdentitySQL, "identifiers", identifiers)
+	s := cancellations.Since(Earlier(times...)).with(`AND o.payload ->> 'cancel' = ANY (@identifiers)`, "identifiers", identifiers)
+	s.order = byIdentitySQL
 	for _, p := range l {
 		err := p.Each(ctx, s, func(c *Entry) {
 			if c.Kind != Cancellation || !c.Arrived() {

@@ -6,7 +6,5 @@ func AcceptedCopies(of []*Entry) Selection {
 	for i, e := range of {
 		identities[i] = e.Identity[:]
 	}
-	s := byIdentity(identities)
-	s.from += ` AND d.state = 'accepted'`
-	return s
+	return byIdentity(identities).and(`AND d.state = 'accepted'`)
 }

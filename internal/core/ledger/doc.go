@@ -15,7 +15,7 @@
 //   - An item that may have been sent is read by the mapping of its first attempt.
 //   - A cancellation finds its usage in any database.
 //   - An item that several databases have counts once: see Ledger.Read and Ledger.FindTwins.
-//   - Ledger.Read returns the items that retention has merged as if they were still there.
+//   - A packed item is read like any other. Ledger.Read returns the items that earlier releases have merged as if they were still there.
 //   - A reader that asks for Runs gets the same totals, and the database adds up the ordinary items.
 //   - Memory grows with the cancellations and the runs. Of other items it holds at most the ids.
 //

@@ -13,10 +13,21 @@ const itemsOfNameSQL = `
  WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` = hashtext(name) AND o.payload ->> 'customer' = name
    AND o.exporter = $1` + throughCustomerIndexSQL
 
+// noPackSQL is the condition that the customer name has no packed item in the lane $1 that was enqueued before $3.
+const noPackSQL = `
+   AND (SELECT true FROM weir.packs
+         WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1 AND inserted_from < $3
+         ORDER BY inserted_until
+         LIMIT 1) IS NULL`
+
 const firstEnqueuedSQL = `
 SELECT name
   FROM unnest($2::text[]) name
- WHERE (SELECT o.inserted_at` + itemsOfNameSQL + ` ORDER BY o.inserted_at LIMIT 1) >= $3`
+ WHERE least((SELECT o.inserted_at` + itemsOfNameSQL + ` ORDER BY o.inserted_at LIMIT 1),
+             (SELECT inserted_from FROM weir.packs
+               WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1
+               ORDER BY inserted_until
+               LIMIT 1)) >= $3`
 
 // FirstEnqueued returns those of some customers whose first item in a database was enqueued since a time.
 func (l Ledger) FirstEnqueued(ctx context.Context, customers []string, since time.Time) ([]string, error) {
@@ -46,7 +57,7 @@ SELECT name
  WHERE (SELECT true` + itemsOfNameSQL + `
            AND (SELECT accepted_at FROM weir.deliveries WHERE id = o.id) < $3
          ORDER BY o.inserted_at
-         LIMIT 1) IS NULL
+         LIMIT 1) IS NULL` + noPackSQL + `
  ORDER BY at DESC, name`
 
 // FirstAccepted returns the customers of whom the provider has accepted items since a time, and none before, the latest

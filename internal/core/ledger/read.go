@@ -24,10 +24,8 @@ type Query struct {
 	Runs      *Runs         // with several databases only of windows, since other items may have twins
 }
 
-// byIdentitySQL brings the copies of an item together when the databases' items are merged. The expression keeps the
-// planner from walking the whole index of identities.
-const byIdentitySQL = `
- ORDER BY o.identity || ''::bytea`
+// byIdentitySQL brings the copies of an item together when the databases' items are merged.
+const byIdentitySQL = ` ORDER BY identity`
 
 // stream is what one part has for a query.
 type stream struct {
@@ -133,7 +131,7 @@ func (s *stream) fill(ctx context.Context, p Part, q Query, ordered bool, cancel
 	for pass, items := range passes {
 		single := q.Runs == nil || pass < len(passes)-1
 		if items = items.Since(q.Since); ordered && single {
-			items.from += byIdentitySQL
+			items.order = byIdentitySQL
 		}
 		send := func(e *Entry) {
 			if e.Kind == Cancellation {

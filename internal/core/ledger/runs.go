@@ -113,12 +113,12 @@ func (f *found) deduct(e *Entry) {
 
 // runs returns the runs of a selection, and the ids of the other items and of the runs whose lowest id is in opened.
 func (p Part) runs(ctx context.Context, s Selection, args pgx.NamedArgs, opened []int64) (all []*found, ids []int64, _ error) {
-	s = s.with("", "opened", append([]int64{}, opened...))
+	s = s.given("opened", append([]int64{}, opened...))
 	maps.Copy(s.args, args)
 	var f found
 	var lowest, first, last, earliest, latest int64
 	var apart []int64
-	sql := `WITH items AS NOT MATERIALIZED (` + runItemsSQL + s.from + ` OFFSET 0)` + runsSQL
+	sql := `WITH items AS NOT MATERIALIZED (` + s.selecting(runItemsSQL) + ` OFFSET 0)` + runsSQL
 	err := fetch.Rows(ctx, p.DB, "add up "+s.name, sql, p.arguments(s)).Each([]any{
 		&apart, &f.customer, &f.Rest.Events, &f.Rest.Sum, &lowest, &first, &earliest, &last, &latest, &f.Tied,
 		&f.inserted[0], &f.inserted[1],
@@ -179,7 +179,8 @@ func (p Part) eachRun(ctx context.Context, s Selection, r *Runs, identities [][]
 	}
 	if opened != nil {
 		s = s.with(`AND o.inserted_at BETWEEN @inserted_from`, "inserted_from", Earlier(times...)).
-			with(`AND @inserted_to`, "inserted_to", Later(times...)).Named(Names(customers))
+			with(`AND @inserted_to`, "inserted_to", Later(times...)).Named(Names(customers)).
+			inPacks(`AND o.inserted_until >= @inserted_from AND o.inserted_from <= @inserted_to`)
 		_, more, err := p.runs(ctx, s, args, opened)
 		if err != nil {
 			return err
@@ -218,8 +219,8 @@ func (p Part) eachOf(ctx context.Context, ids []int64, do func(*Entry)) error {
 }
 
 func listed(ids []int64) Selection {
-	return Selection{name: "items", from: `
+	return Selection{name: "items", order: ` ORDER BY id`, from: `
   FROM unnest(@ids::bigint[]) i (id),
        LATERAL (SELECT * FROM weir.outbox WHERE id = i.id OFFSET 0) o,
-       LATERAL (SELECT * FROM weir.deliveries WHERE id = i.id LIMIT 1) d`}.with(`ORDER BY i.id`, "ids", ids)
+       LATERAL (SELECT * FROM weir.deliveries WHERE id = i.id LIMIT 1) d`}.given("ids", ids).orPacked(`weir.packed(@ids)`)
 }

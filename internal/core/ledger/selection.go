@@ -15,9 +15,11 @@ import (
 
 // Selection says which items to read.
 type Selection struct {
-	name string        // for errors
-	from string        // has d of weir.deliveries and o of weir.outbox, and ends in a condition
-	args pgx.NamedArgs // besides @lane and @mode
+	name   string        // for errors
+	from   string        // has d of weir.deliveries and o of weir.outbox, and ends in a condition
+	packed string        // the same for packed items, with d and o of weir.packed_items; "" if it can't have any
+	order  string        // follows both, and may name id and identity
+	args   pgx.NamedArgs // besides @lane and @mode
 
 	// These set the fields of Entry that need another table.
 	since, resent bool
@@ -43,15 +45,61 @@ const MergedSQL = `weir.merged_items k,
                unnest(k.seconds, k.amounts, k.attempt_delays, k.accept_delays) m (seconds, value, attempt, accept)
          WHERE o.subject_kind = 'window' AND (k.id, k.inserted_at) = (o.id, o.inserted_at)`
 
-func (s Selection) sql() string { return fmt.Sprintf(entriesSQL, s.since, s.resent) + s.from }
+func (s Selection) sql() string {
+	items := s.selecting(fmt.Sprintf(entriesSQL, s.since, s.resent))
+	if s.order == "" {
+		return items
+	}
+	return `SELECT * FROM (` + items + `) items` + s.order
+}
 
-// with adds a clause that has one argument.
-func (s Selection) with(clause, name string, value any) Selection {
+// selecting completes a statement's list of columns. One statement reads both kinds of items, so it misses none that are
+// being packed, and has none twice.
+func (s Selection) selecting(columns string) string {
+	if s.packed == "" {
+		return columns + s.from
+	}
+	return columns + s.from + "\n UNION ALL" + columns + s.packed
+}
+
+// and adds a condition on d and o.
+func (s Selection) and(condition string) Selection {
+	s.from += "\n   " + condition
+	return s.inPacks(condition)
+}
+
+// inPacks adds a condition for packed items. One on a pack's own columns saves unpacking it.
+func (s Selection) inPacks(condition string) Selection {
+	if s.packed != "" {
+		s.packed += "\n   " + condition
+	}
+	return s
+}
+
+// with adds a condition that has one argument.
+func (s Selection) with(condition, name string, value any) Selection {
+	return s.and(condition).given(name, value)
+}
+
+// given adds an argument, unless the selection has it.
+func (s Selection) given(name string, value any) Selection {
 	args := pgx.NamedArgs{name: value}
 	maps.Copy(args, s.args)
 	s.args = args
-	s.from += "\n   " + clause
 	return s
+}
+
+// orPacked lets the selection have the packed items of a view or a function too.
+func (s Selection) orPacked(source string) Selection {
+	s.packed = `
+  FROM ` + source + ` o, LATERAL (SELECT o.*) d
+ WHERE true`
+	return s
+}
+
+// orPackedOfLane lets the selection have the lane's packed items too.
+func (s Selection) orPackedOfLane() Selection {
+	return s.orPacked(`weir.packed_items`).inPacks(`AND o.exporter = @lane COLLATE "C"`)
 }
 
 // joinedSQL begins with the conditions on d, whatever the statistics say: see machine.SessionParameters.
@@ -85,23 +133,25 @@ var (
 // Awaiting selects the items that were accepted since a time, and wait for confirmation. It uses
 // deliveries_awaiting_idx, which otherwise holds only items that were rejected after they had been accepted.
 func Awaiting(since time.Time) Selection {
-	return Selection{name: "accepted items", from: laneSQL + ` AND d.state = 'accepted'`}.Unconfirmed().
-		with(`AND d.accepted_at >= @since`, "since", since)
+	return Selection{name: "accepted items", from: laneSQL + ` AND d.state = 'accepted'`}.orPackedOfLane().Unconfirmed().
+		with(`AND d.accepted_at >= @since`, "since", since).inPacks(`AND o.accepted_until >= @since`)
 }
 
 // Accepted selects those of some items that wait for confirmation.
 func Accepted(ids []int64) Selection {
-	return Selection{name: "accepted items", from: joinedSQL + ` WHERE d.state = 'accepted'`}.Among(ids)
+	return Selection{name: "accepted items", from: joinedSQL + ` WHERE d.state = 'accepted'`}.Among(ids).
+		orPacked(`weir.packed(@ids)`).inPacks(`AND d.state = 'accepted'`)
 }
 
 // ByID selects items of any lane.
 func ByID(ids []int64) Selection {
-	return Selection{name: "items", from: joinedSQL, resent: true}.Among(ids)
+	return Selection{name: "items", from: joinedSQL, resent: true}.Among(ids).orPacked(`weir.packed(@ids)`)
 }
 
 func byIdentity(identities [][]byte) Selection {
 	return Selection{name: "items by identity", from: joinedSQL}.
-		with(`WHERE d.id = ANY (ARRAY(SELECT id FROM weir.by_identities(@identities)))`, "identities", identities)
+		with(`WHERE d.id = ANY (ARRAY(SELECT id FROM weir.by_identities(@identities)))`, "identities", identities).
+		orPacked(`weir.packed_by_identity(@identities)`)
 }
 
 // Among leaves only the items with these ids.
@@ -114,28 +164,31 @@ func (s Selection) AmongMany(ids []int64) Selection {
 
 // Until leaves only the items that were accepted at a time or earlier.
 func (s Selection) Until(t time.Time) Selection {
-	return s.with(`AND d.accepted_at <= @until`, "until", t)
+	return s.with(`AND d.accepted_at <= @until`, "until", t).inPacks(`AND o.accepted_from <= @until`)
 }
 
 // Enqueued leaves only the items that were enqueued from one time up to another.
 func (s Selection) Enqueued(from, to time.Time) Selection {
 	return s.with(`AND o.inserted_at >= @enqueued_from`, "enqueued_from", from).
-		with(`AND o.inserted_at < @enqueued_to`, "enqueued_to", to)
+		with(`AND o.inserted_at < @enqueued_to`, "enqueued_to", to).
+		inPacks(`AND o.inserted_until >= @enqueued_from AND o.inserted_from < @enqueued_to`)
 }
 
 // Named leaves only the usage of some customers.
 func (s Selection) Named(customers []string) Selection {
-	return s.with(`AND o.payload ->> 'customer' = ANY (@names)`, "names", customers)
+	return s.with(`AND o.payload ->> 'customer' = ANY (@names)`, "names", customers).inPacks(`AND o.customer = ANY (@names)`)
 }
 
 // Unconfirmed leaves out the items that Part.Confirmed has.
 func (s Selection) Unconfirmed() Selection {
-	s.from += ` AND d.confirmed_at IS NULL`
-	return s
+	return s.and(`AND d.confirmed_at IS NULL`).inPacks(`AND o.unconfirmed > 0`)
 }
 
-// Latest leaves only the n latest items. Call it last.
-func (s Selection) Latest(n int) Selection { return s.with(`ORDER BY d.id DESC LIMIT @n`, "n", n) }
+// Latest leaves only the n latest items.
+func (s Selection) Latest(n int) Selection {
+	s.order = ` ORDER BY id DESC LIMIT @n`
+	return s.given("n", n)
+}
 
 // These two let a statement use outbox_customer_idx, in which cancellations have the customer "".
 const (
@@ -162,11 +215,18 @@ const throughCustomerIndexSQL = `
 
 // OfCustomers selects the items of some customers, and of a few others. It needs Since.
 func OfCustomers(customers []string) Selection {
-	return Selection{name: "items", from: byCustomerSQL}.
-		with(`AND `+CustomerSQL+` = ANY (ARRAY(SELECT hashtext(c) FROM unnest(@names::text[]) c))`, "names", customers)
+	return unpackedOf(customers).orPackedOfLane().
+		inPacks(`AND hashtext(o.customer)` + amongNamesSQL + ` AND o.inserted_until >= @since::timestamptz - interval '35 days'` + earlySQL)
 }
 
-var cancellations = OfCustomers([]string{""})
+const amongNamesSQL = ` = ANY (ARRAY(SELECT hashtext(c) FROM unnest(@names::text[]) c))`
+
+func unpackedOf(customers []string) Selection {
+	return Selection{name: "items", from: byCustomerSQL}.with(`AND `+CustomerSQL+amongNamesSQL, "names", customers)
+}
+
+// cancellations are never packed.
+var cancellations = unpackedOf([]string{""})
 
 // hashesSQL steps through outbox_customer_idx from one customer to the next.
 const hashesSQL = `
@@ -187,7 +247,25 @@ SELECT latest.name
         WHERE ` + IndexedSQL + ` AND ` + CustomerSQL + ` = c.hash AND o.exporter = @lane` + throughCustomerIndexSQL + earlySQL + `
         ORDER BY o.inserted_at DESC
         LIMIT 1) latest
- WHERE latest.name <> ''`
+ WHERE latest.name <> ''
+ UNION ALL` + packedCustomersSQL
+
+// packedCustomersSQL does the same in packs_customer_idx.
+const packedCustomersSQL = `
+SELECT latest.customer
+  FROM (WITH RECURSIVE customers (hash) AS (
+            (SELECT hashtext(customer) FROM weir.packs ORDER BY 1 LIMIT 1)
+             UNION ALL
+            SELECT (SELECT hashtext(customer) FROM weir.packs WHERE hashtext(customer) > c.hash ORDER BY 1 LIMIT 1)
+              FROM customers c
+             WHERE c.hash IS NOT NULL)
+        TABLE customers) c, LATERAL (
+       SELECT customer
+         FROM weir.packs
+        WHERE hashtext(customer) = c.hash AND exporter = @lane AND inserted_until >= @since::timestamptz - interval '35 days'
+        ORDER BY inserted_until DESC
+        LIMIT 1) latest
+ WHERE latest.customer <> ''`
 
 // Customers returns the names of those who may have usage from a time on. Of several with one hash it has only one,
 // but OfCustomers then selects them all.
@@ -209,13 +287,18 @@ var Expired = Selection{name: "expired items", from: laneSQL + ` AND o.mode = @m
 
 // OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
 var OfAll = Selection{name: "items", from: fromOutboxSQL + `
- WHERE o.exporter = @lane` + earlySQL + ` AND o.subject_kind <> 'adjustment'`}
+ WHERE o.exporter = @lane` + earlySQL + ` AND o.subject_kind <> 'adjustment'`}.orPackedOfLane().inPacks(earlySQL)
 
 // Between selects the items with an id above one, and up to another.
 func Between(after, last int64) Selection {
-	return Selection{name: "new items", from: laneSQL}.
+	return Selection{name: "new items", from: laneSQL}.orPackedOfLane().inPacks(leadersBetweenSQL).
 		with(`AND d.id > @after`, "after", after).with(`AND d.id <= @last`, "last", last)
 }
+
+const leadersBetweenSQL = `AND o.leader = ANY (ARRAY(
+       SELECT DISTINCT block * 256 + place - 1 - step
+         FROM weir.packed_ids, unnest(steps) WITH ORDINALITY s (step, place)
+        WHERE block BETWEEN @after::bigint / 256 AND @last::bigint / 256))`
 
 // ahead is more than usage may lie in the future when a provider accepts it.
 const ahead = time.Hour
@@ -223,7 +306,8 @@ const ahead = time.Hour
 // Since leaves only the items of the lane's mode that may concern usage from a time on. One that was accepted well
 // before has none, and cancels none.
 func (s Selection) Since(t time.Time) Selection {
-	return s.with(`AND o.mode = @mode AND (d.accepted_at IS NULL OR d.accepted_at >= @since)`, "since", t.Add(-ahead))
+	return s.with(`AND o.mode = @mode AND (d.accepted_at IS NULL OR d.accepted_at >= @since)`, "since", t.Add(-ahead)).
+		inPacks(`AND o.accepted_until >= @since`)
 }
 
 // stampedSQL compares the text of an RFC 3339 time with a date.

@@ -100,6 +100,12 @@ func (l Ledger) FindTwins(ctx context.Context, siblings []*Sibling, local string
 	return nil
 }
 
+const removedIdentitiesSQL = `
+WITH packed AS MATERIALIZED (SELECT identity, weir.packed_id(identity) AS id FROM unnest($1::bytea[]) identity)
+SELECT identity FROM packed WHERE id IS NOT NULL AND id NOT IN (SELECT id FROM weir.items_by_id(ARRAY(SELECT id FROM packed)))
+ UNION ALL
+SELECT identity FROM weir.removed_items WHERE identity = ANY ($1)`
+
 // settledTwins returns the confirmed items with the siblings' identities, and the databases that have removed such.
 func (l Ledger) settledTwins(ctx context.Context, all []*Sibling, local string) (earliest, map[[32]byte]string, error) {
 	confirmed := earliest{}
@@ -122,8 +128,7 @@ func (l Ledger) settledTwins(ctx context.Context, all []*Sibling, local string) 
 		if err != nil {
 			return nil, nil, fanout.Wrap(p.Label, err)
 		}
-		gone, err := fetch.Values[[]byte](ctx, p.DB, "read removed items",
-			`SELECT identity FROM weir.removed_items WHERE identity = ANY ($1)`, identities)
+		gone, err := fetch.Values[[]byte](ctx, p.DB, "read removed items", removedIdentitiesSQL, identities)
 		if err != nil {
 			return nil, nil, fanout.Wrap(p.Label, err)
 		}

@@ -46,11 +46,12 @@ type Column struct {
 	longer   string // an expression that lengthens the lease, if any
 }
 
-// The columns. The key of a scan or of periods is a kind of audit, and that of the others a lane.
+// The columns. The key of a scan, of periods or of packs is a kind of audit, and that of the others a lane.
 var (
 	// A scan that kills its relay must not kill the next at once: it waits for as long as its last result is old.
 	Scan     = Column{table: audits, due: "next_at", longer: `least(now() - coalesce(at, now()), '1 hour')`}
 	Periods  = Column{table: audits, due: "next_at", progress: "result"}
+	Packs    = Column{table: audits, due: "next_at", progress: "result"}
 	Sums     = Column{table: lanes, due: "next_pass_at"}
 	OldItems = Column{table: lanes, due: "clearing_until"}
 	Invoices = Column{table: lanes, due: "invoices_next_at", progress: "invoices_progress"}

@@ -24,10 +24,12 @@ import (
 // RowSQL is the condition for such a row s of weir.suspects.
 const RowSQL = `starts_with(s.event_id, 'weir_')`
 
-// ItemSQL joins such a row s to its item o and d, as long as that is neither confirmed nor rejected.
+// ItemSQL joins such a row s to its item o, as long as that is neither confirmed nor rejected.
 const ItemSQL = `
-LATERAL (SELECT id, payload FROM weir.by_identity(CASE WHEN ` + RowSQL + ` THEN decode(substr(s.event_id, 6), 'hex') END) OFFSET 0) o,
-LATERAL (SELECT FROM weir.deliveries WHERE id = o.id AND state = 'accepted' OFFSET 0) d`
+LATERAL (SELECT id, payload
+           FROM weir.items_by_identity(ARRAY[CASE WHEN ` + RowSQL + ` THEN decode(substr(s.event_id, 6), 'hex') END])
+          WHERE state = 'accepted'
+         OFFSET 0) o`
 
 const openSQL = `FROM weir.suspects s, ` + ItemSQL + ` WHERE s.settled_at IS NULL AND ` + RowSQL
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -167,7 +168,7 @@ func (d *Decoder) commit(c *reader) Event {
 	return Event{Kind: CommitEvent, Commit: instant(commit), End: pglogrepl.LSN(end)}
 }
 
-// announcement reads an insert into removals, which becomes a Removed change for each exporter and state.
+// announcement reads an insert into removals, which becomes a Removed or Packed change for each exporter and state.
 func (d *Decoder) announcement(c *reader, r *relation) {
 	content := c.valueAt(r, colRemoved)
 	c.end()
@@ -186,11 +187,16 @@ func (d *Decoder) announcement(c *reader, r *relation) {
 }
 
 func (d *Decoder) removed(c *reader, exporter string, counts map[machine.State]int64) {
-	for _, state := range slices.Sorted(maps.Keys(counts)) {
-		count := counts[state]
+	for _, key := range slices.Sorted(maps.Keys(counts)) {
+		count := counts[key]
+		name, packed := strings.CutPrefix(string(key), "packed_")
+		state := machine.State(name)
 		switch {
 		case state.Index() < 0:
 			c.fail("state", needs[colState], fmt.Sprintf("%.60q", string(state)))
+		case packed:
+			x := d.add(Packed)
+			x.Exporter, x.State, x.Count = exporter, state, count
 		case count < 0:
 			c.fail("count", "0 or more", fmt.Sprint(count))
 		case count > 0:

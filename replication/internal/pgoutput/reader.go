@@ -21,18 +21,19 @@ const (
 	Delete                   // the row ID was deleted; the log doesn't tell its state
 	Truncate                 // all rows were deleted
 	Removed                  // announced in the same transaction: Count rows of Exporter in State were deleted
+	Packed                   // announced: weir.packs has gained Count items of Exporter in State, or lost them if Count < 0
 )
 
 // Change is one change of weir.deliveries, as the log has it. It decides nothing: it only tells where to look.
 type Change struct {
 	Kind           Kind
 	ID             int64         // Insert, Update, Delete
-	Exporter       string        // Insert, Update, Removed
-	State          machine.State // Insert, Update, Removed
+	Exporter       string        // Insert, Update, Removed, Packed
+	State          machine.State // Insert, Update, Removed, Packed
 	From           machine.State // Update: the state before
 	NextAttemptAt  time.Time     // Insert, Update: by the server's clock
 	LeaseExpiresAt time.Time     // Insert, Update: by the server's clock; zero unless leased
-	Count          int64         // Removed
+	Count          int64         // Removed, Packed
 }
 
 // reader reads the fields of one message, from front to back. After the first error, which err keeps, all reads return

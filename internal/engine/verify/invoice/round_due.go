@@ -134,8 +134,10 @@ var allRuns = &ledger.Runs{Suffices: func(*ledger.Entry) bool { return true }}
 
 // portionEndSQL returns the id that ends a portion after $1, and the highest one.
 const portionEndSQL = `
-SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 AND $1 > 0 ORDER BY id OFFSET $2 LIMIT 1), top), top
-  FROM (SELECT coalesce((SELECT id FROM weir.deliveries ORDER BY id DESC LIMIT 1), 0) AS top) d`
+SELECT least((SELECT id FROM weir.deliveries WHERE id > $1 AND $1 > 0 ORDER BY id OFFSET $2 LIMIT 1),
+             (SELECT block * 256 FROM weir.packed_ids WHERE block > $1 / 256 AND $1 > 0 ORDER BY block OFFSET $2 / 256 LIMIT 1),
+             top), top
+  FROM greatest((SELECT id FROM weir.deliveries ORDER BY id DESC LIMIT 1), weir.last_packed_id(), 0) top`
 
 // touchNew makes the customers due who have new items in a line.
 func (r *round) touchNew(ctx context.Context) error {

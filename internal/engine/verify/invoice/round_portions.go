@@ -25,10 +25,13 @@ const countItemsSQL = `
 SELECT n - 1, count(*)
   FROM (SELECT n
           FROM unnest($1::text[]) WITH ORDINALITY c (name, n), LATERAL (
-               SELECT FROM weir.outbox o
-                WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
-                ORDER BY o.inserted_at DESC
-                LIMIT $3) o
+               (SELECT FROM weir.outbox o
+                 WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
+                 ORDER BY o.inserted_at DESC
+                 LIMIT $3)
+                UNION ALL
+               SELECT FROM weir.packs k, generate_series(1, k.items)
+                WHERE hashtext(k.customer) = hashtext(name) AND k.inserted_until >= $2) o
          LIMIT $3) found
  GROUP BY n`
 

@@ -121,8 +121,7 @@ func ReportedFailures(ctx context.Context, db DB, l Listing) ([]ReportedItem, er
 	return fetch.Structs[ReportedItem](ctx, db, "list reported failures", `
 SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.reported_at, s.settled_at
   FROM weir.suspects s
-  LEFT JOIN weir.by_identity(s.identity) o ON true
-  LEFT JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
+  LEFT JOIN weir.items_by_identity(ARRAY[s.identity]) d ON true
  WHERE ($2 OR s.settled_at IS NULL)
    AND NOT `+unvouched.RowSQL+`
    AND ($1 = '' OR s.exporter = $1)

@@ -13,7 +13,8 @@ BEGIN
     -- Ids and times are the database's. Only who owns the schema may bring others, to restore rows.
     IF (item.id > (SELECT last_value FROM weir.outbox_id_seq)
         OR item.inserted_at NOT BETWEEN now() - interval '1 minute' AND clock_timestamp() + interval '1 minute')
-       AND NOT pg_has_role(caller, (SELECT relowner FROM pg_class WHERE oid = 'weir.outbox'::regclass), 'MEMBER') THEN
+       AND NOT pg_has_role(caller, (SELECT relowner FROM pg_class WHERE oid = 'weir.outbox'::regclass), 'MEMBER')
+       AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in = pg_current_xact_id()) THEN -- weir.unpack does too
         RAISE EXCEPTION 'weir.outbox: id and inserted_at are given by the database'
             USING ERRCODE = 'insufficient_privilege', HINT = 'Leave both columns out.';
     END IF;

@@ -1,5 +1,5 @@
 -- Whoever removes one half of an item must remove the other in the same statement, as retention does.
--- After TRUNCATE, with which tests start over, outbox tables may use their keys again.
+-- After TRUNCATE, with which tests start over, no packed item is left, and outbox tables may use their keys again.
 CREATE OR REPLACE FUNCTION weir.keep_together()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -15,6 +15,9 @@ BEGIN
         RAISE EXCEPTION 'weir.keep_together() belongs to weir''s tables alone' USING ERRCODE = 'insufficient_privilege';
     ELSIF TG_OP = 'TRUNCATE' THEN
         UPDATE weir.outbox_tables SET moved_keys = '{}' WHERE moved_keys <> '{}';
+        DELETE FROM weir.packs; -- not TRUNCATE, since the statement may name these tables too
+        DELETE FROM weir.packed_ids;
+        DELETE FROM weir.packed_identities;
         SELECT id INTO torn FROM weir.outbox LIMIT 1;
         IF NOT FOUND THEN
             SELECT id INTO torn FROM weir.deliveries LIMIT 1;
@@ -24,7 +27,9 @@ BEGIN
          CROSS JOIN LATERAL (SELECT FROM weir.deliveries d WHERE d.id = r.id LIMIT 1) d LIMIT 1;
     ELSE
         SELECT r.id INTO torn FROM removed r
-         CROSS JOIN LATERAL (SELECT FROM weir.outbox o WHERE o.id = r.id LIMIT 1) o LIMIT 1;
+         CROSS JOIN LATERAL (SELECT FROM weir.outbox o WHERE o.id = r.id LIMIT 1) o
+         WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = r.id OFFSET 0) -- weir.unpack replaces rows
+         LIMIT 1;
     END IF;
     IF FOUND THEN
         RAISE EXCEPTION 'weir.%: this would leave half of item %', TG_TABLE_NAME, torn

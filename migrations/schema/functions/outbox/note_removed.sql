@@ -2,8 +2,7 @@
 -- repeats, and so are those whose removal asks for it. Abandoned items are never forgotten, nor are those of a lane
 -- that bills or has a meter.
 --
--- Merged items need no identity either:
--- their window never repeats a revision, and outlasts the time in which a provider takes their usage.
+-- Items that are being packed have theirs in weir.packed_identities.
 CREATE OR REPLACE FUNCTION weir.note_removed()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -21,8 +21,7 @@ import (
 const modelSQL = `
 SELECT tenant_key, destination_account, mapping_version,
        payload - '{original,original_state}'::text[] || jsonb_build_object('value', $2::text, 'timestamp', $3::bigint)
-  FROM weir.outbox
- WHERE id = $1`
+  FROM weir.items_by_id(ARRAY[$1::bigint])`
 
 const heldSQL = `SELECT EXISTS (SELECT FROM weir.holds WHERE tenant_key = ANY ($1) AND exporter IN ('', $2))`
 

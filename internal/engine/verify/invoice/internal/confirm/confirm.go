@@ -95,10 +95,15 @@ func (c *confirmation) load(ctx context.Context) (err error) {
 const recentItemsSQL = `
 SELECT count(*), count(*) FILTER (WHERE waits), count(*) FILTER (WHERE NOT waits)
   FROM unnest($1::text[]) name, LATERAL (
-       SELECT CASE WHEN hashint8(o.id) % 16 = 0 THEN (SELECT state = 'accepted' FROM weir.deliveries WHERE id = o.id) END AS waits
-         FROM weir.outbox o
-        WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
-        ORDER BY o.inserted_at DESC
+       (SELECT CASE WHEN hashint8(o.id) % 16 = 0 THEN (SELECT state = 'accepted' FROM weir.deliveries WHERE id = o.id) END AS waits
+          FROM weir.outbox o
+         WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(name) AND o.inserted_at >= $2
+         ORDER BY o.inserted_at DESC
+         LIMIT $3)
+        UNION ALL
+       SELECT CASE WHEN hashint8(k.id + n) % 16 = 0 THEN n <= k.unconfirmed END
+         FROM weir.packs k, generate_series(1, k.items) n
+        WHERE hashtext(k.customer) = hashtext(name) AND k.inserted_until >= $2
         LIMIT $3) o`
 
 // trim leaves the lines of the first customers, so that a portion is seldom read in vain.

@@ -118,7 +118,7 @@ func tryNamesakes(ctx context.Context, r *lane.Run, a lane.Response, covered map
 }
 
 const sinceAcceptedSQL = `
-SELECT coalesce(clock_timestamp() - max(accepted_at), interval '100 years') FROM weir.deliveries WHERE id = ANY ($1)`
+SELECT coalesce(clock_timestamp() - max(accepted_at), interval '100 years') FROM weir.items_by_id($1)`
 
 // sinceLatestItem returns how long ago the latest item was accepted that waits for confirmation.
 func (b *Bucket) sinceLatestItem(ctx context.Context) (time.Duration, error) {

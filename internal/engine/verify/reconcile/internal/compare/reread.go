@@ -128,10 +128,8 @@ func addDoubt(shard *lane.Shard, b *Bucket, e *ledger.Entry, named map[[32]byte]
 }
 
 const overtakenSQL = `
-SELECT EXISTS (
-       SELECT FROM weir.deliveries
-        WHERE id = ANY ($1::bigint[])
-          AND state = 'confirmed')`
+SELECT EXISTS (SELECT FROM weir.deliveries WHERE id = ANY ($1::bigint[]) AND state = 'confirmed')
+    OR EXISTS (SELECT FROM weir.packed($1) WHERE state = 'confirmed')`
 
 // markOvertaken postpones the buckets of which another round has confirmed items since they were collected. Their confirmed
 // totals may contain those items, which would then count twice. Call it after the totals are read.

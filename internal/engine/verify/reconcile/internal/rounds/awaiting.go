@@ -73,7 +73,8 @@ func (u *unlisted) full(c *lane.Config) bool {
 
 // The end of the next portion of time. Several items may have been accepted in its last microsecond: all belong to it.
 const portionEndSQL = `
-SELECT CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END
+SELECT least(CASE WHEN count(*) = $3 THEN max(accepted_at) ELSE $2 END,
+             (SELECT accepted_until FROM weir.packs WHERE unconfirmed > 0 AND accepted_until > $1 ORDER BY 1 OFFSET $3 / 100 LIMIT 1))
   FROM (SELECT d.accepted_at
           FROM weir.deliveries d
          WHERE d.accepted_at > $1
@@ -265,10 +266,11 @@ func relistUnreadable(ctx context.Context, d *lane.Shard, relisted map[string]in
 }
 
 // FinishedSQL is the condition that all items of o, an entry, have left accepted.
-const FinishedSQL = `NOT EXISTS (
+const FinishedSQL = `(NOT EXISTS (
        SELECT FROM unnest(o.items) AS i (id)
          JOIN weir.deliveries d ON d.id = ANY (ARRAY[i.id])
-        WHERE d.state = 'accepted')`
+        WHERE d.state = 'accepted')
+   AND NOT EXISTS (SELECT FROM weir.packed(o.items) WHERE state = 'accepted'))`
 
 // removeFinished removes those of the entries whose items have all left accepted.
 func removeFinished(ctx context.Context, d *lane.Shard, entries []int64) error {

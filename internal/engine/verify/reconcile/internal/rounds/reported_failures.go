@@ -16,10 +16,7 @@ UPDATE weir.suspects s
  WHERE s.exporter = $1
    AND s.settled_at IS NULL
    AND CASE WHEN s.identity IS NOT NULL
-            THEN NOT EXISTS (
-                 SELECT FROM weir.by_identity(s.identity) o
-                   JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
-                  WHERE d.state NOT IN ('rejected', 'confirmed'))
+            THEN NOT EXISTS (SELECT FROM weir.items_by_identity(ARRAY[s.identity]) WHERE state NOT IN ('rejected', 'confirmed'))
             WHEN ` + unvouched.RowSQL + `
             THEN NOT EXISTS (SELECT FROM ` + unvouched.ItemSQL + `)
             ELSE s.reported_at < $2
@@ -30,6 +27,7 @@ UPDATE weir.suspects s
                     AND d.state = 'accepted'
                     AND d.exporter = $1
                     AND d.accepted_at <= s.reported_at)
+             AND NOT EXISTS (SELECT FROM weir.packs WHERE unconfirmed > 0 AND exporter = $1 AND accepted_from <= s.reported_at)
        END`
 
 // ResolveReported resolves the failures that need nothing more. If an item is accepted only after

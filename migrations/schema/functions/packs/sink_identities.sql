@@ -1,0 +1,40 @@
+-- Moves some nodes of a full level of weir.packed_identities into the next level, and reports whether there were any.
+--
+-- Identities are hashes, so a level's nodes fill alike, and its last one stands for all. That one is moved last.
+CREATE OR REPLACE FUNCTION weir.sink_identities()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    full_level integer; -- its number of bits
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended('weir.packs', 0));
+    SELECT max(bits)
+      INTO full_level
+      FROM generate_series(6, 27, 3) bits
+     WHERE (SELECT length(entries) FROM weir.packed_identities WHERE node = (2 << bits) - 1) > 18 * 128;
+    IF full_level IS NULL THEN
+        RETURN false;
+    END IF;
+    WITH taken AS (
+        DELETE FROM weir.packed_identities
+         WHERE node = ANY (ARRAY(SELECT node FROM weir.packed_identities
+                                  WHERE node >= 1 << full_level AND node < 2 << full_level
+                                  ORDER BY node
+                                  LIMIT 256))
+        RETURNING entries
+    )
+    INSERT INTO weir.packed_identities AS known (node, entries)
+    SELECT weir.identity_leaf(entry) >> (27 - full_level), string_agg(entry, '' ORDER BY place)
+      FROM (SELECT entries || '' AS entries FROM taken OFFSET 0) t, -- unpacked once, if Postgres has compressed it
+           LATERAL (SELECT place, substr(entries, place, 18) AS entry FROM generate_series(1, length(entries), 18) place OFFSET 0) e
+     GROUP BY 1
+     ORDER BY 1
+        ON CONFLICT (node) DO UPDATE SET entries = excluded.entries || known.entries;
+    RETURN true;
+END
+$function$;
