@@ -16,7 +16,8 @@ import (
 
 // This file is for customers with too many items to read. With an every of a second, a month has 2.6 million.
 //
-// The only index to a customer's items goes by when they were enqueued. So a report skips the hours in which busy
+// Packs are always read, since they have sums. The only index to a customer's other items goes
+// by when they were enqueued. So a report skips the hours in which busy
 // windows were open, and puts together what was enqueued in them:
 //
 //   - Items that aren't simply accepted, or that don't add up, are found in other ways: see notable.sql.

@@ -216,18 +216,19 @@ type items struct {
 	count, readable int64
 	sum             decimal.Decimal
 	last            time.Time
-	level           decimal.Decimal // the value of the latest
+	level           decimal.Decimal // the value of the latest, unless they are summed
+	summed          bool            // some weren't read one by one
 }
 
-func (d *source) readItems(ctx context.Context, db machine.DB, customers []string, bounds []time.Time, cancelled []string, fixed []time.Time) (err error) {
+func (d *source) readItems(ctx context.Context, db machine.DB, customers []string, bounds []time.Time, cancelled []string, fixed []time.Time, levels []string) (err error) {
 	rows := fetch.Rows(ctx, db, "read items",
-		itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.selected.starts, d.selected.ends, d.selected.ids,
-		fixed, d.lostWindows(bounds[0]))
+		packsSQL+summedSQL+itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.selected.starts, d.selected.ends, d.selected.ids,
+		fixed, d.lostWindows(bounds[0]), ledger.Names(levels))
 	d.items, err = fetch.Collect(rows, func(row pgx.CollectableRow) (*items, error) {
 		i := &items{in: d}
 		a := &i.account
 		return i, row.Scan(&a.lane, &a.mode, &a.customer, &a.meter, &i.feature, &i.kind, &i.at, &i.dimensions, &i.tenant, &i.fate, &i.attempted,
-			&i.count, &i.readable, &i.sum, &i.last, &i.level)
+			&i.count, &i.readable, &i.sum, &i.last, &i.level, &i.summed)
 	})
 	return err
 }

@@ -14,9 +14,11 @@ import (
 // recentSQL finds the customers of a tenant that only has items of its own. No index leads to them, so it looks at the newest.
 // It has the columns of name.sql.
 const recentSQL = `
-SELECT array_agg(DISTINCT payload ->> 'customer'), count(*) > 0, false
-  FROM (SELECT tenant_key, payload FROM weir.outbox ORDER BY id DESC LIMIT 20000) o
- WHERE tenant_key = $1 AND payload ->> 'customer' <> ''`
+SELECT array_agg(DISTINCT customer), count(*) > 0, false
+  FROM ((SELECT tenant_key, payload ->> 'customer' AS customer FROM weir.outbox ORDER BY id DESC LIMIT 20000)
+         UNION ALL
+        (SELECT tenant_key, customer FROM weir.packs ORDER BY id DESC LIMIT 20000)) o
+ WHERE tenant_key = $1 AND customer <> ''`
 
 // find sets what the name is, its customers, and their invoice lines.
 func (r *reader) find(ctx context.Context) error {

@@ -21,6 +21,10 @@ const (
 	maxSkip     = 100_000
 )
 
+// everyItemSQL begins a statement with the items of items.sql, none of them left in a sum.
+var everyItemSQL = packsSQL + `, unpacked AS (SELECT id FROM packs)
+` + itemsSQL
+
 // listSQL follows items.sql.
 const listSQL = `
 SELECT id, tenant_key, at, coalesce(value, 0), coalesce(dimensions::text, ''), state, kind, fate, first_attempt_at
@@ -146,7 +150,7 @@ func (r *reader) listItems(ctx context.Context, hour *book, into *Detail) error 
 			return err
 		}
 		rows := fetch.Rows(ctx, d.Pool, "list items",
-			itemsSQL+listSQL, r.aliases.of(hour.account), []time.Time{hour.From, hour.To}, r.cancelled, s.starts, s.ends, s.ids,
+			everyItemSQL+listSQL, r.aliases.of(hour.account), []time.Time{hour.From, hour.To}, r.cancelled, s.starts, s.ends, s.ids,
 			hour.lane, hour.mode, hour.meter, ledger.Names(features), r.q.Skip+PageOfItems+1)
 		found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (Item, error) {
 			i := Item{Database: d.Label}

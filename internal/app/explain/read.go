@@ -25,6 +25,7 @@ type reader struct {
 	lines     []*line
 	aliases   aliases
 	cancelled []string // identifiers
+	levels    []string // meters and features whose items must be read one by one
 	books     []*book  // of the bills
 }
 
@@ -91,7 +92,13 @@ SELECT $1::text[] || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::t
                FROM unnest($1::text[]) c, LATERAL (
                     (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at LIMIT 20)
                      UNION ALL
-                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at DESC LIMIT 20)) e
+                    (SELECT o.payload, o.inserted_at AS enqueued FROM weir.outbox o WHERE ` + ledger.IndexedSQL + ` AND ` + ledger.CustomerSQL + ` = hashtext(c) ORDER BY o.inserted_at DESC LIMIT 20)
+                     UNION ALL
+                    SELECT jsonb_build_object('customer', customer, 'timestamp', date_part('epoch', at)::bigint), at
+                      FROM ((SELECT customer, used_from, used_until FROM weir.packs WHERE hashtext(customer) = hashtext(c) ORDER BY inserted_until LIMIT 20)
+                             UNION ALL
+                            (SELECT customer, used_from, used_until FROM weir.packs WHERE hashtext(customer) = hashtext(c) ORDER BY inserted_until DESC LIMIT 20)) k,
+                           unnest(ARRAY[used_from, used_until]) at) e
               WHERE e.payload ->> 'customer' = c),
        ARRAY(SELECT o.payload ->> 'cancel'
                FROM weir.outbox o
@@ -158,7 +165,36 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 	if len(bounds) == 0 {
 		return nil
 	}
-	err = r.sources.each(ctx, func(ctx context.Context, d *source) error {
+	if err := r.readBooks(ctx, c, bounds); err != nil {
+		return err
+	}
+	if r.levels = r.summedLevels(); len(r.levels) > 0 {
+		if err := r.readBooks(ctx, c, bounds); err != nil {
+			return err
+		}
+	}
+	return r.readEndings(ctx)
+}
+
+// summedLevels returns the meters and features of the items that were read as sums, and have turned out to be levels.
+func (r *reader) summedLevels() (names []string) {
+	for _, b := range r.books {
+		if !b.levelled() {
+			continue
+		}
+		for _, i := range b.items {
+			if i.summed {
+				names = append(names, i.account.meter, i.feature)
+			}
+		}
+	}
+	return ledger.Names(names)
+}
+
+// readBooks reads the usage between some bounds, and sorts it into books.
+func (r *reader) readBooks(ctx context.Context, c *calendar, bounds []time.Time) error {
+	r.books = nil
+	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
 		return pgx.BeginTxFunc(ctx, d.Pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, hashingSQL); err != nil {
 				return fetch.Wrap("read usage", err)
@@ -170,7 +206,7 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 		return err
 	}
 	r.sort(c)
-	return r.readEndings(ctx)
+	return nil
 }
 
 // readUsage reads a database's items and windows between some bounds. fixed are the times at which invoices were fixed.
@@ -178,7 +214,7 @@ func (r *reader) readUsage(ctx context.Context, db machine.DB, d *source, bounds
 	if err := r.selectItems(ctx, db, d, bounds); err != nil {
 		return err
 	}
-	if err := d.readItems(ctx, db, r.Customers, bounds, r.cancelled, fixed); err != nil {
+	if err := d.readItems(ctx, db, r.Customers, bounds, r.cancelled, fixed, r.levels); err != nil {
 		return err
 	}
 	for _, i := range d.items { // a tenant may have had this customer only then

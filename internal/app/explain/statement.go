@@ -16,6 +16,10 @@ var (
 	sumsSQL string
 	//go:embed sql/series.sql
 	seriesSQL string
+	//go:embed sql/packs.sql
+	packsSQL string
+	//go:embed sql/summed.sql
+	summedSQL string
 	//go:embed sql/items.sql
 	itemsSQL string
 	//go:embed sql/item_sums.sql

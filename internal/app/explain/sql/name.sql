@@ -15,6 +15,8 @@
 SELECT ARRAY(SELECT DISTINCT customer FROM billed WHERE customer IS NOT NULL),
        EXISTS (SELECT FROM billed),
        EXISTS (SELECT FROM weir.customers WHERE hashtext(customer) = hashtext($1[1]) AND customer = $1[1])
+       OR (SELECT true FROM weir.packs WHERE hashtext(customer) = hashtext($1[1]) AND customer = $1[1]
+            ORDER BY inserted_until LIMIT 1) IS NOT NULL
        OR (SELECT true
              FROM weir.outbox o
             WHERE (o.subject_kind = 'adjustment' OR o.payload ? 'customer')

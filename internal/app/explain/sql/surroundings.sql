@@ -22,7 +22,9 @@ SELECT now(),
        CASE WHEN EXISTS (SELECT FROM weir.removals WHERE merged_in IS NULL) OR EXISTS (SELECT FROM weir.removed_items) THEN
        (SELECT coalesce(json_object_agg(exporter, at), '{}')
           FROM (SELECT exporter, coalesce(min(confirmed_at), min(accepted_at), now()) + interval '1 day' AS at
-                  FROM (SELECT * FROM weir.deliveries ORDER BY id LIMIT 1000) d
+                  FROM ((SELECT exporter, confirmed_at, accepted_at FROM weir.deliveries ORDER BY id LIMIT 1000)
+                         UNION ALL
+                        (SELECT exporter, confirmed_until, accepted_from FROM weir.packs ORDER BY id LIMIT 1000)) d
                  GROUP BY 1) oldest) END,
        EXISTS (SELECT FROM weir.past_windows WHERE windows > 0),
        (SELECT max(newest) FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND rows > 0),
