@@ -243,7 +243,6 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		}),
 		probe("remove", 0, func(s *Store) error { return errorOf(purging(s).Remove(ctx, retention, 1000, 1005)) }),
 		probe("removable", 0, func(s *Store) error { return some(purging(s).Removable(ctx, retention, 1000, 1005)) }),
-		probe("merge", 0, func(s *Store) error { return errorOf(purging(s).Merge(ctx, burst.Lane, 0, 1000, 1050)) }),
 	}
 }
 

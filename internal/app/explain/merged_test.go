@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/purge"
@@ -18,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -47,9 +47,7 @@ func (w *world) confirm() {
 
 func (w *world) merge(age time.Duration) int64 {
 	w.t.Helper()
-	n, err := retention.Merge(w.t.Context(), w.pool, "stripe", age)
-	w.must(err)
-	return n
+	return aged.Merge(w.t, w.pool, age)
 }
 
 func (w *world) text(sql string) string {
@@ -131,21 +129,6 @@ func TestBoundWithinMergedItems(t *testing.T) {
 		bills = append(bills, string(text))
 	}
 	same(t, bills[0], bills[1])
-}
-
-// An item stays while the provider lets it be cancelled, however old its window is.
-func TestItemsOfTheLastDayStayWhole(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.exec(`DELETE FROM weir.edges`)
-	w.busy(1, "tokens")
-	store := purge.Store{DB: w.pool}
-	for _, tt := range []struct{ age, merged string }{{"23 hours", "0"}, {"25 hours", "4"}} {
-		w.force(`UPDATE weir.deliveries SET accepted_at = now() - interval '` + tt.age + `', confirmed_at = now()`)
-		merged, err := store.Merge(t.Context(), "stripe", 2*day, 0, 1000)
-		w.must(err)
-		same(t, merged, tt.merged)
-	}
 }
 
 // The items of a time-weighted window share one time, and may have fractions. A clone may not have merged them.

@@ -15,15 +15,6 @@
 // retention.interval. So behind a million items that stay, one that was settled after its last look may stay four more
 // days. Only that round reads removed rows again while an old snapshot keeps them.
 //
-// # Merged items
-//
-// Merge keeps each item's time and value in weir.merged_items, so no total changes, wherever a period is cut. It loses
-// their ids, and when each was sent. So a window stays whole if it is near the bound of a line, or if one of its items
-// is unconfirmed, negative, cancelled or was handled by a person.
-//
-// With an age of under 36 days, many items are confirmed only after their looks: after an outage, or by their invoice.
-// So Merge also follows the changes of weir.buckets, and goes back to the windows of those hours.
-//
 // # Forgotten hours
 //
 // Removing an unconfirmed item marks all hours of its lane as forgotten, up to that item's acceptance: they can't be

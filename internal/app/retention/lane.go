@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Lane removes the items of one lane. It is for one goroutine.
@@ -43,7 +42,7 @@ const roundPages = 10
 // remove stay, and the error names them.
 func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 	began := time.Now()
-	removed, err = l.sweep(ctx, "retention/", false)
+	removed, err = l.sweep(ctx)
 	l.pace.note(began, time.Since(began), removed)
 	return removed, err
 }
@@ -51,14 +50,8 @@ func (l *Lane) Remove(ctx context.Context) (removed int64, err error) {
 // Pause returns how long to wait before the next call of Remove.
 func (l *Lane) Pause() time.Duration { return l.pace.pause(min(l.Interval, l.Rule.Keep/10)) }
 
-// Merge is purge.Store.Merge for all of a lane's windows that are due.
-func Merge(ctx context.Context, db machine.DB, lane string, age time.Duration) (removed int64, err error) {
-	l := Lane{Store: purge.Store{DB: db}, Rule: purge.Retention{Lane: lane, Keep: age}}
-	return l.sweep(ctx, "merge/", true)
-}
-
-func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int64, err error) {
-	kind += l.Rule.Lane
+func (l *Lane) sweep(ctx context.Context) (removed int64, err error) {
+	kind := "retention/" + l.Rule.Lane
 	var was place
 	if err := audit.Recall(ctx, l.Store.DB, kind, &was); err != nil {
 		return 0, err
@@ -66,11 +59,7 @@ func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int6
 	if was.Rule != l.Rule {
 		was = place{Rule: l.Rule}
 	}
-	w := sweep{place: was, store: l.Store, merge: merge, hurry: l.pace.fallsBehind}
-	var lateErr error
-	if merge && l.Rule.Keep < invoicedWithin {
-		lateErr = w.mergeConfirmedLate(ctx)
-	}
+	w := sweep{place: was, store: l.Store, hurry: l.pace.fallsBehind}
 	sawAll := false
 	if time.Since(l.roundAt) >= l.Interval {
 		sawAll, err = w.round(ctx)
@@ -90,7 +79,7 @@ func (l *Lane) sweep(ctx context.Context, kind string, merge bool) (removed int6
 	if w.place != was {
 		err = errors.Join(err, audit.Remember(ctx, l.Store.DB, kind, w.place))
 	}
-	return w.removed, w.refused.Or(errors.Join(lateErr, err))
+	return w.removed, w.refused.Or(err)
 }
 
 // round does the next part of the round, and reports whether that was all of it.
@@ -122,7 +111,7 @@ func (w *sweep) follow(ctx context.Context) error {
 		return err
 	}
 	for i, delay := range laterLooks {
-		if w.merge || delay < w.Rule.Keep/10 {
+		if delay < w.Rule.Keep/10 {
 			continue
 		}
 		if _, _, err := w.walk(ctx, w.Rule.Keep+delay, &w.Later[i], 0); err != nil {

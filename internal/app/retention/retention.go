@@ -54,15 +54,13 @@ type place struct {
 	Round       int64                  `json:"round"`
 	Counted     int64                  `json:"counted"` // unconfirmed items, by the round so far
 	Unconfirmed int64                  `json:"unconfirmed"`
-	Confirmed   int64                  `json:"confirmed,omitzero"` // the Unix time up to which Merge has followed late confirmations
 }
 
-// sweep is one call of Remove, Merge or Count.
+// sweep is one call of Remove or Count.
 type sweep struct {
 	place
 	store   purge.Store
 	dry     bool // it only counts
-	merge   bool // it only merges
 	hurry   bool // it makes no pauses
 	removed int64
 	refused apart.RowErrors
@@ -73,7 +71,6 @@ type sweep struct {
 func (w *sweep) walk(ctx context.Context, age time.Duration, id *int64, limit int) (old Old, ended bool, err error) {
 	began := time.Now()
 	inVain := 0
-	unbounded := ctx
 	err = paced(ctx, w.hurry, func(ctx context.Context) (bool, error) {
 		first, last, aged, err := w.store.AgedPage(ctx, age+time.Since(began), *id, page)
 		if err != nil {
@@ -87,9 +84,6 @@ func (w *sweep) walk(ctx context.Context, age time.Duration, id *int64, limit in
 		if aged == 0 {
 			ended = true
 			return false, nil
-		}
-		if w.merge { // a page takes many transactions, each with its own time limit
-			ctx = unbounded
 		}
 		removed, err := w.page(ctx, &old, first-1, last)
 		w.removed += removed
@@ -107,9 +101,6 @@ func (w *sweep) walk(ctx context.Context, age time.Duration, id *int64, limit in
 
 // page adds the old items of one page to old, and removes those that are due.
 func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed int64, err error) {
-	if w.merge {
-		return w.mergePage(ctx, after, upTo)
-	}
 	wide := w.Rule
 	wide.Accepted = true
 	found, err := w.store.Removable(ctx, wide, after, upTo)

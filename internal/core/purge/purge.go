@@ -1,10 +1,9 @@
-// Package purge has the statements that remove and merge finished items. Each decides by itself which rows may go, so
+// Package purge has the statements that remove and pack finished items. Each decides by itself which rows may go, so
 // several callers may run them at once.
 package purge
 
 import (
 	"context"
-	_ "embed"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
@@ -49,15 +48,6 @@ func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (remo
 		removed += n
 	}
 	return removed, err
-}
-
-//go:embed merge.sql
-var mergeSQL string
-
-// Merge merges the confirmed items of a lane's windows that are older than age, each into the window's last one. It
-// takes the windows whose first item has an id in (after, upTo], and returns how many items it has removed.
-func (s Store) Merge(ctx context.Context, lane string, age time.Duration, after, upTo int64) (int64, error) {
-	return fetch.Value[int64](ctx, s.DB, "merge items", mergeSQL, after, upTo, age.Seconds(), lane)
 }
 
 const finishedIDsSQL = `

@@ -26,7 +26,7 @@ var owners = []struct {
 	{"internal/core/audit", "", "it compares the two rows of each item, and keeps the progress of shared jobs"},
 	{"internal/core/doubt", "", "it only reads which items are in doubt"},
 	{"internal/core/holds", "", "it keeps the standing holds, and finds their items for package machine"},
-	{"internal/core/purge", "", "it removes and merges finished items"},
+	{"internal/core/purge", "", "it removes and packs finished items"},
 	{"internal/app/doctor", "outbox", "it enqueues an item for a rehearsal, which it rolls back"},
 	{"checkpoint", "", "it keeps positions and counts, and counts items"},
 	{"internal/engine/verify/reconcile", "", "it compares items with the provider's records"},

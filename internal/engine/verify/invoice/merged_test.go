@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -82,7 +82,7 @@ func TestMergingChangesNoBill(t *testing.T) {
 						if when != now {
 							return
 						}
-						if n := ok(retention.Merge(t.Context(), r.relay, "stripe", 0)); n < least || n > tt.merged {
+						if n := aged.Merge(t, r.relay, 0); n < least || n > tt.merged {
 							t.Errorf("merged %d items, want %d to %d", n, least, tt.merged)
 						}
 					}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
@@ -98,7 +98,7 @@ func (r *mergeRun) busy(minutes ...int) {
 func (r *mergeRun) merge() {
 	r.Helper()
 	r.db.Exec(r, `UPDATE weir.deliveries SET state = 'confirmed', confirmed_at = accepted_at WHERE state = 'accepted'`)
-	if r.merges && ok(purge.Store{DB: r.relay}.Merge(r.Context(), "stripe", 2*day, 0, 1000)) == 0 {
+	if r.merges && aged.Merge(r, r.relay, 2*day) == 0 {
 		r.Fatal("nothing was merged")
 	}
 }
