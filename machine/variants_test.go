@@ -76,6 +76,8 @@ func newCaller(db DB, order Order, options []string) caller {
 				panic(err)
 			}
 			c.Scope.Mapping = mapping
+		case "bills":
+			c.Bills = true
 		case "bookmark":
 			heads := []openItem{{id: 4, inLine: order != BestEffort, source: "s", orderKey: "k", lineHash: 11}}
 			store.keeper(c.Exporter).current.Store(&bookmark{order: order, epoch: "epoch", floor: 8, heads: heads})
@@ -151,7 +153,7 @@ func routeOptions(m method, order Order) (all [][]string) {
 	for _, options := range subsets(further...) {
 		all = append(all, append(options, "routes"))
 	}
-	return all
+	return append(all, []string{"routes", "bills"})
 }
 
 // variantsOf calls a method with every selection of the options, and returns each text that it has sent once. A text is
