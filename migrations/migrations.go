@@ -51,7 +51,7 @@ type Version struct {
 // or changed it. If another process is migrating, it waits. A schema that was loaded without its rows, as from
 // pg_dump --schema-only, becomes a new installation.
 //
-// While a relay runs on a schema of release 0.11.0 or earlier, Up changes nothing and returns [ErrRelaysRun].
+// While a relay runs on a schema of release 0.12.0 or earlier, Up changes nothing and returns [ErrRelaysRun].
 func Up(ctx context.Context, url string) error { return UpWith(ctx, url, Options{}) }
 
 // UpWith is Up with options.

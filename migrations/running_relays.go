@@ -11,10 +11,15 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// lastWithoutRoutes is the schema of release 0.11.0. Relays up to that release don't know whether an item has gone to
-// Stripe as a single call or on the stream, and Stripe may bill a repeat on the other route again. So they never work
-// on a later schema: the next migration refuses while one runs, and its trigger on weir.relays keeps them out afterwards.
-const lastWithoutRoutes = 118
+// The last schemas on which some earlier relays may work. The next migration refuses while one runs, and its trigger on
+// weir.relays keeps them out afterwards.
+const (
+	// lastWithoutRoutes is that of release 0.11.0, whose relays don't know whether an item has gone to Stripe as a single
+	// call or on the stream. Stripe may bill a repeat on the other route again.
+	lastWithoutRoutes = 118
+	// lastWithoutPacks admits the relays of release 0.12.0, which don't see packed items.
+	lastWithoutPacks = 140
+)
 
 // ErrRelaysRun is in the error of Up and Down if relays have to be stopped first. That error names the relays.
 var ErrRelaysRun = errors.New("relays are running")
@@ -65,10 +70,10 @@ const stopAdvice = " Stop them, or with Helm scale to zero (--set replicas=0, wi
 	" Producers can keep running. A relay that was killed may count as running for two minutes"
 
 var (
-	// refuseUpgradeSQL comes before an upgrade changes anything. It also ends the migration that adds the trigger, which
+	// refuseUpgradeSQL comes before an upgrade changes anything. It also ends a migration that sets the trigger, which
 	// has then locked weir.relays: so no relay joins between the check and the trigger.
-	refuseUpgradeSQL = refuseRelaysSQL(fmt.Sprint("<= ", lastWithoutRoutes),
-		"Relays of release 0.11.0 or earlier could bill twice on the new schema.")
+	refuseUpgradeSQL = refuseRelaysSQL(fmt.Sprint("<= ", lastWithoutPacks),
+		"Relays of release 0.12.0 or earlier could bill twice on the new schema.")
 
 	refuseDowngradeSQL = refuseRelaysSQL(fmt.Sprint("> ", lastWithoutRoutes),
 		"They need what this migration has added.")

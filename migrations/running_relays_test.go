@@ -194,6 +194,10 @@ func TestOnlyNewRelaysJoinTheNewSchema(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "stop it and start the new release") {
 		t.Errorf("want the old relay refused, got %v", err)
 	}
+	_, err = db.Pool().Exec(t.Context(), `SET LOCAL weir.routes = known; UPDATE weir.relays SET version = '0.12.0'`)
+	if err == nil || !strings.Contains(err.Error(), "stop it and start the new release") {
+		t.Errorf("want a relay of 0.12.0 refused, got %v", err)
+	}
 	succeeds(t, migrations.Up(t.Context(), db.URL())) // beside the new relay
 }
 

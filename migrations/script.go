@@ -33,7 +33,7 @@ func (s Script) SQL() (string, error) {
 	if s.From == 0 {
 		begin = installSQL
 	}
-	if s.From <= lastWithoutRoutes { // also an installation, which upgrades a schema that it finds
+	if s.From <= lastWithoutPacks { // also an installation, which upgrades a schema that it finds
 		begin += execute(refuseUpgradeSQL)
 	}
 	all = all[s.From:]
@@ -85,7 +85,7 @@ func parseMigration(name, text string) (m source, err error) {
 	if m.version, err = goose.NumericComponent(name); err != nil {
 		return m, err
 	}
-	if m.version == lastWithoutRoutes+1 {
+	if m.version == lastWithoutRoutes+1 || m.version == lastWithoutPacks+1 {
 		m.statements = append(m.statements, refuseUpgradeSQL)
 	}
 	return m, nil

@@ -35,7 +35,7 @@ const FirstWithTables = "2a18d5f1"
 // eighth is release 0.8.0, which gave lanes of messages a longer horizon than all others.
 const eighth = "ca3bd28f"
 
-// LastWithoutRoutes is release 0.11.0. Its relays, and all earlier ones, are stopped for an upgrade.
+// LastWithoutRoutes is release 0.11.0, the earliest to which one can roll back.
 const LastWithoutRoutes = "8d47a2b0"
 
 // commits lists the releases, the oldest first.
@@ -43,12 +43,6 @@ var commits = []string{
 	first, second, third, fourth, FirstWithTables, "9116c703", "fe0b7ab1", eighth, "1ed8bd27", "c83cba24", LastWithoutRoutes,
 	"8a05a80f",
 }
-
-// withoutRoutes lists the releases up to LastWithoutRoutes.
-var withoutRoutes = commits[:slices.Index(commits, LastWithoutRoutes)+1]
-
-// KeepsRunning reports whether the relays of a release may run during an upgrade, and on the new schema.
-func KeepsRunning(commit string) bool { return !slices.Contains(withoutRoutes, commit) }
 
 // Latest returns the commit of the latest release.
 func Latest() string { return commits[len(commits)-1] }

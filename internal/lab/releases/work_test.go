@@ -146,11 +146,10 @@ func (s *site) runRelay(now build) {
 	pgtest.Eventually(s, 2*time.Minute, s.countsNoOpenItem)
 
 	const versionSQL = `SELECT max(version_id) FROM weir.migrations`
-	if version := s.count(versionSQL); !KeepsRunning(s.release) {
-		refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.withNewNames()}, "migrate", "up")
-		if refused.code != 1 || !strings.Contains(refused.stderr, "relays are running") || s.count(versionSQL) != version {
-			s.Fatalf("migrate up beside a relay: %+v", refused)
-		}
+	version := s.count(versionSQL)
+	refused := now.run(s.T, []string{"WEIR_CONFIG=" + s.withNewNames()}, "migrate", "up")
+	if refused.code != 1 || !strings.Contains(refused.stderr, "relays are running") || s.count(versionSQL) != version {
+		s.Fatalf("migrate up beside a relay: %+v", refused)
 	}
 }
 

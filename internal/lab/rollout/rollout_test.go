@@ -28,7 +28,7 @@ import (
 // TestRollout follows docs/upgrading.md with the real programs. All the while the application enqueues items and writes
 // to a followed table. None of its writes may fail, and Stripe must bill each of them once.
 //
-// The full run also starts from a release whose relays must be stopped, and from one whose upgrade locks followed tables.
+// The full run also starts from the earliest release to which one can roll back, and from one whose upgrade locks followed tables.
 func TestRollout(t *testing.T) {
 	if os.Getenv("WEIR_TEST_ITEMS") == "" {
 		t.Skip("needs git's history: run make rollout")
@@ -39,7 +39,7 @@ func TestRollout(t *testing.T) {
 		t.Run(commit, func(t *testing.T) {
 			released := releases.Build(t, commit)
 			d := install(t, released)
-			if releases.KeepsRunning(commit) { // earlier releases lack the setting
+			if commit == releases.Latest() { // earlier releases lack the setting
 				d.oldArgs = []string{freeTier}
 			}
 			app := d.startApplication()
@@ -48,21 +48,14 @@ func TestRollout(t *testing.T) {
 			d.must(oldRelay.AwaitStreaming(d.deadline()))
 			d.awaitProgress(app)
 
-			if !releases.KeepsRunning(commit) {
-				d.checkUpgradeIsRefused(current, app)
-				d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
-			}
+			d.checkUpgradeIsRefused(current, app)
+			d.must(errors.Join(oldRelay.Ended(), oldRelay.Stop()))
 			waitedFor := d.migrate(current, app)
 			if commit == releases.FirstWithTables && !slices.Contains(waitedFor, lockOfFollowedTable) {
 				t.Errorf("the migrations have waited only for %q: this run doesn't test a lock of a followed table", waitedFor)
 			}
 
-			var newRelay *process.Relay
-			if releases.KeepsRunning(commit) {
-				newRelay = d.replaceRunning(oldRelay, current, released, app)
-			} else {
-				newRelay = d.replaceStopped(current, released, app)
-			}
+			newRelay := d.replaceStopped(current, released, app)
 			if commit != releases.FirstWithTables {
 				d.must(errors.Join(newRelay.Ended(), newRelay.Stop()))
 				d.rollBack(current, released, schema, app)
@@ -96,29 +89,6 @@ func (d *deployment) checkUpgradeIsRefused(current string, app *application) {
 	d.awaitProgress(app)
 }
 
-// replaceRunning takes the steps after the migration while an old relay runs, and returns the new one. An old relay must
-// work on the new schema: before the new privileges, beside a new relay, and after a restart.
-func (d *deployment) replaceRunning(old *process.Relay, current, released string, app *application) *process.Relay {
-	d.awaitProgress(app)
-	d.weir(current, "owner", "migrate", "roles", "--producer", "app")
-	relay := d.startRelay("new relay", current, freeTier)
-	d.awaitProgress(app)
-	d.must(errors.Join(old.Ended(), old.Stop()))
-	d.must(relay.AwaitStreaming(d.deadline()))
-	d.awaitProgress(app)
-
-	old = d.startRelay("old relay on the new schema", released, d.oldArgs...)
-	d.must(errors.Join(relay.Ended(), relay.Stop()))
-	d.must(old.AwaitStreaming(d.deadline()))
-	d.awaitProgress(app)
-
-	relay = d.startRelay("second new relay", current, freeTier)
-	d.must(errors.Join(old.Ended(), old.Stop()))
-	d.must(relay.AwaitStreaming(d.deadline()))
-	d.awaitProgress(app)
-	return relay
-}
-
 // replaceStopped takes the steps after the migration while no relay runs, and returns the new one.
 func (d *deployment) replaceStopped(current, released string, app *application) *process.Relay {
 	d.awaitWrites(app) // with its old privileges
@@ -135,9 +105,9 @@ func (d *deployment) checkKeptOut(released string, app *application) {
 	const advice = "stop it and start the new release"
 	const workSQL = `SELECT (SELECT sum(attempts) FROM weir.deliveries) + count(*) FROM weir.outbox WHERE subject_kind = 'window'`
 	before := d.count(workSQL)
-	d.refused(released, "weir_relay", advice, "run", "--once", "--flush")
+	d.refused(released, "weir_relay", advice, append([]string{"run", "--once", "--flush"}, d.oldArgs...)...)
 
-	relay, log := d.launch("restarted old relay", released)
+	relay, log := d.launch("restarted old relay", released, d.oldArgs...)
 	d.must(relay.AwaitStreaming(d.deadline()))
 	d.must(relay.Await(d.deadline(), func() (bool, error) { return strings.Contains(log(), advice), nil }))
 	written := app.items.Load()
