@@ -44,11 +44,11 @@ RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine 
              $(addprefix ./internal/engine/,collect/subscription collect/ingest count/... deliver/... verify/reconcile/...) \
              $(addprefix ./internal/app/,bulk config console daemon doctor explain monitor otlp payers web) \
              $(addprefix ./internal/base/,connect dial redact transmit walend) \
-             $(addprefix ./internal/core/,fanout job ledger turn))
+             $(addprefix ./internal/core/,fanout handover job ledger turn))
 # Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.
 CONCURRENT ?= ./relay ./replication ./checkpoint ./exporter/kafka ./exporter/webhook \
              $(addprefix ./internal/engine/,deliver/... collect/subscription) \
-             $(addprefix ./internal/base/,connect transmit walend) $(addprefix ./internal/core/,fanout job)
+             $(addprefix ./internal/base/,connect transmit walend) $(addprefix ./internal/core/,fanout handover job)
 # The packages whose tests take longest. They start first, so that none of them runs alone at the end.
 LONGEST   := ./internal/app/cli ./internal/lab/torture ./internal/engine/count ./relay ./internal/app/console \
              ./internal/engine/collect/attach ./internal/engine/verify/invoice ./migrations ./replication \

@@ -7,12 +7,32 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // Claim claims those of the items that are due (T1), and returns them in id order. An item that is missing from the
 // result isn't due, is claimed or settled, or isn't visible yet: Lookup tells which. The statement is sql/claim.sql.
 func (s *Store) Claim(ctx context.Context, c Claimer, ids []int64) ([]Item, error) {
 	return s.claim(ctx, c, "claim.sql", len(ids), parameter{"ids", ids})
+}
+
+// Enqueuing is a statement that enqueues items. It returns one row, whose column ids has their ids, or NULL.
+type Enqueuing struct {
+	SQL  string
+	Args []any
+	Into []any // gets the row
+}
+
+// ClaimEnqueued runs e and claims its items (T1), in one transaction and one round trip. It claims none if more than limit
+// are the claimer's, or if they have more than 64 KiB together. The store needs a pool from relay.NewPool.
+func (s *Store) ClaimEnqueued(ctx context.Context, c Claimer, e Enqueuing, limit int) ([]Item, error) {
+	c.first = &connect.Preceding{
+		SQL:  "SELECT e.*, set_config('weir.enqueued', coalesce(e.ids, '{}')::text, true) FROM (" + e.SQL + ") e",
+		Args: e.Args,
+		Into: append(slices.Clip(e.Into), nil),
+	}
+	return s.claim(ctx, c, "claim.sql", limit, parameter{"limit", limit})
 }
 
 // Claimer is a relay that claims items of one exporter.
@@ -42,6 +62,8 @@ type Claimer struct {
 	Routing Routing
 	// Bills makes the claim set Item.Barred. A lane to a billing provider needs that, since its old items are packed.
 	Bills bool
+
+	first *connect.Preceding // of ClaimEnqueued
 }
 
 // Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
@@ -86,6 +108,7 @@ const fewItems, manyItems = 32, 1000
 // items.
 func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql string, args []any, err error) {
 	v := variant{order: c.Order, gaps: s.home.hasGaps(), others: len(c.Others) > 0, mapping: c.Scope.Mapping != nil, bills: c.Bills}
+	v.enqueued = c.first != nil
 	parameters := append([]parameter{
 		{"exporter", c.Exporter},
 		{"owner", c.Owner},
@@ -135,6 +158,9 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 	sql, args, err := s.claimStatement(c, part, which)
 	if err != nil {
 		return nil, fmt.Errorf("claim: %w", err)
+	}
+	if c.first != nil {
+		args = slices.Insert(args, 0, any(*c.first))
 	}
 	rows, err := s.db.Query(ctx, sql, args...)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/server"
 )
@@ -28,6 +29,12 @@ type marked struct {
 }
 
 func (m marked) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+	if len(args) > 0 {
+		if first, ok := args[0].(connect.Preceding); ok {
+			first.SQL = m.comment + first.SQL
+			args = append([]any{first}, args[1:]...)
+		}
+	}
 	return m.DB.Query(ctx, m.comment+sql, args...)
 }
 

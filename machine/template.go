@@ -35,6 +35,7 @@ type variant struct {
 	routes     bool // the claim stores a Route
 	lostRoutes bool // a lost history may have chosen routes
 	overflow   bool // Routing.Overflow
+	enqueued   bool // the claim takes what the statement before it has enqueued
 	rest       bool // a scan by lines leaves out the items below Claimer.HeadsEnd
 }
 
@@ -63,6 +64,8 @@ func (v variant) meets(condition string) bool {
 		return v.overflow
 	case "bookmark":
 		return v.bookmark
+	case "enqueued":
+		return v.enqueued
 	case "rest":
 		return v.rest
 	}

@@ -50,7 +50,7 @@ func TestPsqlGetsThePlainParts(t *testing.T) {
 			}
 			checked++
 			inPsql := strings.ReplaceAll(set[2], "''", "'")
-			if plain := expand(name, variant{}, nil); inPsql != plain {
+			if plain := expand(name, variant{}, map[string]string{"ids": ":ids"}); inPsql != plain {
 				t.Errorf("%s sets %s to %q, but the plain part is %q", file, name, inPsql, plain)
 			}
 		}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/connect"
 )
 
 // sentStatement is what a method of Store sends to Postgres.
@@ -28,7 +30,10 @@ type sentStatement struct {
 type recorder struct{ last sentStatement }
 
 func (r *recorder) Query(_ context.Context, sql string, args ...any) (pgx.Rows, error) {
-	r.last = sentStatement{sql: sql, args: args}
+	r.last = sentStatement{sql: sql, args: slices.DeleteFunc(args, func(arg any) bool {
+		_, precedes := arg.(connect.Preceding)
+		return precedes
+	})}
 	return nil, errors.New("only recorded")
 }
 
@@ -185,8 +190,20 @@ var allVariants = sync.OnceValue(func() (all []sentStatement) {
 	for _, m := range settleMethods(context.Background()) {
 		all = append(all, variantsOf(m, BestEffort)...)
 	}
-	return all
+	for _, order := range Orders {
+		all = append(all, enqueuedVariant(order))
+	}
+	return append(all, enqueuedVariant(BestEffort, "routes", "overflow"))
 })
+
+// enqueuedVariant returns the claim of ClaimEnqueued. It differs from that of Claim in one part, which no option changes.
+func enqueuedVariant(order Order, options ...string) sentStatement {
+	db := &recorder{}
+	from := newCaller(db, order, options)
+	_, _ = from.store.ClaimEnqueued(context.Background(), from.claimer, Enqueuing{}, 100)
+	db.last.name = strings.Join(append([]string{"claim enqueued", string(order)}, options...), " ")
+	return db.last
+}
 
 // partText names one of the texts of a part.
 type partText struct{ part, condition string }

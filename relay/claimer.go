@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/handover"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -16,7 +18,8 @@ import (
 
 // claimer is the first part of a lane. It waits until the lane may send, claims items that are due, and passes them to
 // the sender. Package due says which. This file has the usual ways, by the ids of wakes and by the pages of a sweep. The
-// files beside it have turns among keys, rows that the database refuses, and claims whose replies were lost.
+// files beside it have turns among keys, moves that are handed over, rows that the database refuses, and claims whose
+// replies were lost.
 //
 // One goroutine runs a claimer, and no other touches its own fields.
 type claimer struct {
@@ -29,12 +32,16 @@ type claimer struct {
 	lost        lostClaims
 	overflowing overflowing
 
+	desk            *handover.Desk // has the moves of outbox tables
+	noHandoverUntil time.Time
+
 	calls       context.Context // of the claims and their calls, while run lasts
 	cancelCalls context.CancelFunc
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
-	return &claimer{laneShared: shared, sender: sender, settler: settler}
+	desk := cmp.Or(shared.config.ties().Desks[shared.name], handover.NewDesk())
+	return &claimer{laneShared: shared, sender: sender, settler: settler, desk: desk}
 }
 
 // claimed is the result of a claim, on its way to the sender.
@@ -195,7 +202,7 @@ func (c *claimer) ahead(room schedule.Permit) int {
 	return room.Ahead
 }
 
-// claim claims up to n items, either by wakes or by a page of a sweep.
+// claim claims up to n items, by wakes, by a page of a sweep, or together with their move.
 func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claimed, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
@@ -213,7 +220,7 @@ func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claim
 	case work.Page:
 		return c.claimPage(ctx, store, n)
 	}
-	return claimed{}, nil
+	return c.claimHandedOver(ctx, store, n, nil)
 }
 
 // claimWoken claims those of the woken items that are due. A wake decides nothing. overflow may be nil.
@@ -230,16 +237,22 @@ func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []
 		return items, err
 	})
 	switch {
-	case err == nil && overflow != nil:
-		return got, c.due.MissedOrLeft(ctx, store, claimant, missing, c.siftSkipped)
 	case err == nil:
-		return got, c.due.Missed(ctx, missing, c.siftSkipped)
+		return got, c.putBack(ctx, store, claimant, missing)
 	case c.rowsAreAtFault(ctx, store):
 		c.home.Suspect() // the connection may have been lost
 		c.refused.unclaimed.Add(slices.Collect(maps.Values(missing)), time.Now())
 		return got, nil
 	}
 	return claimed{}, err
+}
+
+// putBack returns the wakes that a claim has missed to package due.
+func (c *claimer) putBack(ctx context.Context, store *machine.Store, claimant machine.Claimer, missing map[int64]due.Wake) error {
+	if claimant.Routing.Overflow != nil {
+		return c.due.MissedOrLeft(ctx, store, claimant, missing, c.siftSkipped)
+	}
+	return c.due.Missed(ctx, missing, c.siftSkipped)
 }
 
 // take calls claim with the ids of wakes, and returns its items and the wakes that it has missed.
@@ -379,7 +392,7 @@ func (c *claimer) awaitRoom(ctx, sending context.Context, store *machine.Store, 
 // of their key wait for room too.
 func (c *claimer) awaitWork(ctx context.Context, latest time.Time) {
 	if !c.due.Sorted() {
-		c.due.Await(ctx, latest, nil)
+		c.due.Await(ctx, latest, c.desk.Offered)
 		return
 	}
 	if soon := time.Now().Add(schedule.ProbeEvery); latest.IsZero() || soon.Before(latest) {

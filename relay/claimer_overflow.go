@@ -83,6 +83,8 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 			return err
 		})
 		return got, err
+	case turnsFirst && !c.due.Sorted():
+		return c.claimHandedOver(ctx, store, spare, overflow)
 	}
 	return claimed{more: !turnsFirst}, nil
 }

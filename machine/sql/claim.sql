@@ -23,6 +23,8 @@
 \set routes ''
 -- This one only in a lane that bills, whose old items are packed (scope.sql):
 \set barred NULL::text
+-- This one only if the transaction has enqueued the items itself (enqueued.sql):
+\set wanted_ids :ids
 -- And this one only after a failover or a restore (history.sql):
 \set unseen_attempt NULL::timestamptz
 
@@ -30,7 +32,7 @@
 WITH due AS MATERIALIZED (
     SELECT c.id, c.first_attempt_at, c.streamed, c.cleared_at
       FROM weir.deliveries c
-     WHERE c.id = ANY (:ids::bigint[])
+     WHERE c.id = ANY (:wanted_ids::bigint[])
        AND c.exporter = :exporter
        :not_for_others
        AND (c.state = 'pending' AND c.next_attempt_at <= clock_timestamp()

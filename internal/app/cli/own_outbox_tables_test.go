@@ -2,8 +2,10 @@ package cli
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -230,4 +232,30 @@ SELECT weir.subscribe('events')`, nullLanes+"subscriptions: {events: {}}\n")
 	if output := c.run("doctor", "--offline").stdout; !strings.Contains(output, "in the order of their key, which is a uuid") {
 		t.Errorf("no warning in:\n%s", output)
 	}
+}
+
+// weir run joins its movers to its lanes, so a row's item is claimed by the transaction that has made it.
+func TestOutboxTableIsMovedAndClaimedInOneCommit(t *testing.T) {
+	volume := blocks(t, repository+ownOutboxPage, "## A table for high volume")
+	c, db, _ := withTables(t, volume[0].text, "lanes: {events: {type: 'null'}}\n"+volume[1].text)
+	c.env = slices.DeleteFunc(c.env, func(variable string) bool { return strings.HasPrefix(variable, "WEIR_STRIPE_") })
+	c.env = append(c.env, "WEIR_REPLICATION_SLOT="+db.Name())
+	confirmMigration(c)
+	db.Exec(t, `
+CREATE TABLE claimed_at_once (id bigint);
+CREATE FUNCTION note_claim() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO public.claimed_at_once SELECT id FROM weir.outbox WHERE id = NEW.id AND inserted_at >= transaction_timestamp();
+    RETURN NULL;
+END $$;
+CREATE TRIGGER note_claim AFTER UPDATE OF lease_token ON weir.deliveries FOR EACH ROW EXECUTE FUNCTION note_claim()`)
+	c.relay()
+	pgtest.Eventually(t, time.Minute, func() bool {
+		db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) VALUES ('acme', 'signup', '{}')`)
+		return valueOf(t, db.Pool(), `SELECT EXISTS (SELECT FROM claimed_at_once)::text`) == "true"
+	})
+	pgtest.Eventually(t, time.Minute, func() bool {
+		return valueOf(t, db.Pool(), `SELECT (EXISTS (SELECT FROM outbox) OR EXISTS (SELECT FROM weir.deliveries WHERE open))::text`) == "false"
+	})
+	finds(t, db, `SELECT (count(*) = (SELECT last_value FROM outbox_id_seq) AND max(attempts) = 1)::text FROM weir.deliveries`, "true")
 }

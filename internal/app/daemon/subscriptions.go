@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/outboxtable"
 	"github.com/weir-relay/weir/internal/base/inserted"
 	"github.com/weir-relay/weir/internal/base/routine"
+	"github.com/weir-relay/weir/internal/core/handover"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
@@ -26,6 +27,7 @@ type subscriptions struct {
 	db        subscription.DB
 	log       *slog.Logger
 	feed      *inserted.Feed
+	desks     map[string]*handover.Desk // by lane, for the lanes that movers fill
 	followers map[string]*subscription.Follower
 	movers    []*subscription.Follower                       // those of followers that empty an outbox table
 	relay     *relay.Relay                                   // is told of moved items; nil if nothing is sent. It is set before a follower runs.
@@ -34,6 +36,7 @@ type subscriptions struct {
 
 func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slog.Logger) *subscriptions {
 	s := &subscriptions{db: db, log: log, feed: inserted.NewFeed(), followers: map[string]*subscription.Follower{}}
+	s.desks = map[string]*handover.Desk{}
 	s.status.Store(new(map[string]subscription.Status))
 	for name, entry := range entries {
 		if entry.Table == "" {
@@ -42,6 +45,9 @@ func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slo
 		}
 		s.followers[name] = subscription.NewMover(db, name, entry.Config, log, s.enqueued)
 		s.movers = append(s.movers, s.followers[name])
+		for itemName, item := range entry.Items {
+			s.desks[cmp.Or(item.Lane, itemName)] = handover.NewDesk()
+		}
 	}
 	return s
 }
@@ -127,6 +133,7 @@ func (w *work) follow(s *subscriptions, polled *polledPosition) {
 		s.relay = w.relay
 		for _, f := range s.movers {
 			f.Join(inserted.Source{Feed: s.feed, MessageLanes: w.messageLanes(), State: s.recentState()})
+			f.HandOverTo(s.desks)
 		}
 	}
 	every := 5 * time.Minute

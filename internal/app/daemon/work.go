@@ -79,6 +79,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		SourceLag: sourceLag,
 		Databases: len(s.with.Settings.Served()),
 		OnPoll:    onPoll,
+		Desks:     subscribed.desks,
 		Lanes:     s.ties,
 	}
 	r, err := relay.New(relaying)

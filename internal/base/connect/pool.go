@@ -123,7 +123,7 @@ func (l *lent) Release() {
 func (l *lent) Conn() *pgx.Conn { return l.conn.Conn() }
 
 // Query runs a statement. The connection stays busy until the rows are read or closed. Only then is it known whether
-// the statement was committed.
+// the statement was committed. The first argument may be a Preceding.
 func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	return awake(func() (pgx.Rows, error) { return p.query(ctx, sql+label(ctx), args) })
 }
@@ -145,9 +145,13 @@ func (p *Pool) query(ctx context.Context, sql string, args []any) (pgx.Rows, err
 	}
 	var found pgx.Rows
 	finish := func() error { return nil }
-	if p.server.pooled.Load() {
-		found, finish, err = p.server.alone(ctx, conn.Conn(), sql, args)
-	} else {
+	first, args := cutPreceding(args)
+	switch {
+	case p.server.pooled.Load():
+		found, finish, err = p.server.alone(ctx, conn.Conn(), first, sql, args)
+	case first != nil:
+		found, finish, err = first.query(ctx, conn.Conn(), sql, args)
+	default:
 		found, err = conn.Conn().Query(ctx, sql, args...)
 	}
 	if err != nil {

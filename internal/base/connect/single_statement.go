@@ -10,22 +10,26 @@ import (
 )
 
 // alone runs one statement through a pooler, in one transaction with the settings. finish ends that transaction, and
-// returns whether the statement was committed.
+// returns whether the statement was committed. first, unless it is nil, runs before the statement.
 //
 // Postgres runs a batch as one transaction, so it usually needs no BEGIN and COMMIT. But the first time, BEGIN and the
 // settings are sent ahead, because the driver then asks the server to describe the statement, and the server must not
 // find its functions and operators on somebody else's search_path.
-func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []any) (found pgx.Rows, finish func() error, err error) {
+func (s *server) alone(ctx context.Context, conn *pgx.Conn, first *Preceding, sql string, args []any) (found pgx.Rows, finish func() error, err error) {
 	data := conn.PgConn().CustomData()
 	known, _ := data[described].(map[string]bool)
 	if known == nil {
 		known = map[string]bool{}
 		data[described] = known
 	}
+	text := sql
+	if first != nil {
+		text = first.SQL + sql
+	}
 	batch := &pgx.Batch{}
-	explicit := !known[sql] || s.needsBegin.Load()
+	explicit := !known[text] || s.needsBegin.Load()
 	switch {
-	case !known[sql]:
+	case !known[text]:
 		if err := s.open(ctx, conn, pgx.TxOptions{}); err != nil {
 			return nil, func() error { return err }, err
 		}
@@ -37,6 +41,9 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		batch.Queue(s.implicitOpening(conn))
 	}
 	ahead := batch.Len()
+	if first != nil {
+		batch.Queue(first.SQL, first.Args...)
+	}
 	batch.Queue(sql, args...)
 	if explicit {
 		batch.Queue("commit")
@@ -47,7 +54,7 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 			err = readCommit(results)
 		}
 		err = errors.Join(err, results.Close()) // an implicit commit reports its error here
-		known[sql] = err == nil
+		known[text] = err == nil
 		if !conn.IsClosed() && conn.PgConn().TxStatus() != 'I' {
 			_, err2 := conn.Exec(ctx, "rollback")
 			err = errors.Join(err, err2)
@@ -64,13 +71,13 @@ func (s *server) alone(ctx context.Context, conn *pgx.Conn, sql string, args []a
 		if hurried(ctx, err) || !explicit && wrongMode(err) { // the server has skipped the statement
 			s.needsBegin.Store(true)
 			_ = finish() // forget that it was described
-			return s.alone(ctx, conn, sql, args)
+			return s.alone(ctx, conn, first, sql, args)
 		}
 		if err != nil {
 			return nil, finish, err
 		}
 	}
-	found, err = results.Query()
+	found, err = first.readBoth(results)
 	return found, finish, err
 }
 

@@ -61,6 +61,8 @@
 //     only as it was inserted or inspected: one that loses its mark counts from the next search on.
 //   - A move never waits for a row's lock, waits 100 ms for any other, and needs no word from the relay to commit.
 //
+// A lane may run a move and claim its items in one transaction: see handovers.go.
+//
 // A move that dies is rolled back, and its rows are still pending. If a failover loses a move, its items come again with
 // the same identities. An error in the condition or the order stops all rows.
 package subscription

@@ -28,6 +28,8 @@ type Follower struct {
 	failure  string        // that was logged last
 	busy     time.Time     // since when each cut has found the cursor locked
 
+	expectsRows bool // since a recent wake, no cut has found any
+
 	mover   *mover                    // nil for a subscription with a mark
 	emptied atomic.Pointer[time.Time] // when the outbox table last had no pending row outside of held lines
 }
@@ -69,6 +71,7 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 		if !f.Failing.Load() && f.woken.Swap(false) {
 			pause = 0
 			next = time.Time{}
+			f.expectsRows = true
 		}
 		if at := position(); at == 0 || at != seen || f.Failing.Load() {
 			seen, pause, next = at, min(pause, f.interval), time.Time{}
@@ -76,6 +79,7 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 		if !time.Now().Before(next) {
 			_ = f.Drain(ctx) // it has logged the error
 			pause = f.nextPause(pause)
+			f.expectsRows = f.expectsRows && f.latest.Items == 0 && pause < visibleWithin
 			next = time.Now().Add(pause)
 		} else if f.latest.quiet {
 			f.emptied.Store(new(time.Now())) // the log hasn't moved since the last look
@@ -85,11 +89,14 @@ func (f *Follower) Run(ctx context.Context, position func() uint64) {
 	job.Run(ctx, f.log, job.Paced(job.Job{Wake: f.wakes}, step))
 }
 
+// visibleWithin is how long after a wake its rows are visible, unless something is unusual.
+const visibleWithin = 16 * time.Millisecond
+
 // nextPause returns the time until the next look, if no wake comes and the log stands still.
 func (f *Follower) nextPause(previous time.Duration) time.Duration {
 	doubled := max(2*previous, 2*time.Millisecond)
 	if f.latest.Items > 0 && f.table.Load() != 0 { // the wake was most likely for the rows that were found
-		doubled = max(doubled, 16*time.Millisecond)
+		doubled = max(doubled, visibleWithin)
 	}
 	switch {
 	case f.latest.quiet:

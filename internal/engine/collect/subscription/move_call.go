@@ -10,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/handover"
+	"github.com/weir-relay/weir/machine"
 )
 
 // moveTimeout ends a move whose settings' SQL hangs.
@@ -42,6 +44,9 @@ type request struct {
 	place        pgtype.TID     // of the entry in weir.outbox_tables, as the latest move has left it
 
 	uncounted counts // for the careful ways
+
+	lane string         // of desk
+	desk *handover.Desk // where the move is offered first; may be nil
 }
 
 // counts are still to be added to the entry in weir.outbox_tables.
@@ -55,6 +60,9 @@ type moved struct {
 	ids     []int64
 	lanes   []string // of each of ids
 
+	toldLane string // has run the move, and so knows of its items
+
+	took    time.Duration // its statement
 	outside time.Duration // what the call has taken outside of its statement: the network, and the commit
 
 	// The careful ways also return these.
@@ -71,6 +79,15 @@ type unsent struct {
 }
 
 func (r moved) more() bool { return r.outcome == "more" }
+
+// byLane returns the new items of each lane.
+func (r moved) byLane() map[string][]int64 {
+	byLane := map[string][]int64{}
+	for i, id := range r.ids {
+		byLane[r.lanes[i]] = append(byLane[r.lanes[i]], id)
+	}
+	return byLane
+}
 
 func (r moved) result() Result {
 	return Result{Items: int64(len(r.ids)), Skipped: r.unsent.Skipped, Held: r.unsent.Held, More: r.more()}
@@ -161,11 +178,18 @@ func (q request) call(ctx context.Context, db DB, sql string, arguments []any, r
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
 	arguments = slices.Concat([]any{q.subscription, q.pageSize, q.history, q.messageLanes, q.emptiedAgo, q.place}, arguments)
-	var inside time.Duration
-	results = slices.Concat([]any{&r.place, &r.outcome, &r.reached, &r.ids, &r.lanes, &inside}, results)
+	results = slices.Concat([]any{&r.place, &r.outcome, &r.reached, &r.ids, &r.lanes, &r.took}, results)
 	began := time.Now()
-	err := queryRow(ctx, db, results, sql, arguments...)
-	r.outside = time.Since(began) - inside
+	err := q.desk.Offer(handover.Job{
+		Enqueuing: machine.Enqueuing{SQL: sql, Args: arguments, Into: results},
+		IDs:       func() []int64 { return r.byLane()[q.lane] },
+	})
+	if errors.Is(err, handover.ErrNotRun) {
+		err = queryRow(ctx, db, results, sql, arguments...)
+	} else {
+		r.toldLane = q.lane
+	}
+	r.outside = time.Since(began) - r.took
 	if pgerr.Is(err, "55P03") { // lock_not_available
 		return tableLockedError{}
 	}

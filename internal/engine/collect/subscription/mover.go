@@ -75,6 +75,7 @@ type mover struct {
 	announcements announcements
 	backlog       backlog
 	fallbacks     fallbacks
+	handovers     handovers
 }
 
 const (
@@ -158,6 +159,7 @@ func (m *mover) request(a attempt) request {
 		q.history = &a.relay.History
 		q.messageLanes = m.relay.MessageLanes
 	}
+	m.handovers.prepare(&q, m.follower.expectsRows)
 	return q
 }
 
@@ -269,7 +271,8 @@ func (m *mover) noteTable(f findings) {
 
 // noteMoved takes in what every way reports.
 func (m *mover) noteMoved(r moved) {
-	m.wakeLanes(r.ids, r.lanes)
+	m.wakeLanes(r)
+	m.handovers.noteMoved(r)
 	m.logUnsent(r.unsent)
 	m.place = r.place
 	m.uncounted = r.uncounted
@@ -310,15 +313,13 @@ func (m *mover) logUnsent(r unsent) {
 }
 
 // wakeLanes passes the new items on, lane by lane.
-func (m *mover) wakeLanes(ids []int64, lanes []string) {
+func (m *mover) wakeLanes(r moved) {
 	if m.enqueued == nil {
 		return
 	}
-	byLane := map[string][]int64{}
-	for i, id := range ids {
-		byLane[lanes[i]] = append(byLane[lanes[i]], id)
-	}
-	for lane, ids := range byLane {
-		m.enqueued(lane, ids)
+	for lane, ids := range r.byLane() {
+		if lane != r.toldLane {
+			m.enqueued(lane, ids)
+		}
 	}
 }

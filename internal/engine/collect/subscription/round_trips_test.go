@@ -22,7 +22,8 @@ func overAWire(t *testing.T) (w outboxWorld, wire *relaytest.Wire, ids *[]int64)
 	return w, wire, ids
 }
 
-// A row of an outbox table waits for two round trips. A row of weir.outbox, or a window's item, only waits for the second.
+// Unless its lane takes the move, a row of an outbox table waits for two round trips. A row of weir.outbox, or a window's
+// item, only waits for the second.
 func TestRoundTripsOfAMoveAndAClaim(t *testing.T) {
 	w, wire, ids := overAWire(t)
 	store := machine.NewStore(wire, machine.DefaultPolicy())

@@ -24,6 +24,33 @@ func (l *Lane) wakeNew(w Wake) {
 // Found tells of the items that a transaction of this process has just committed.
 func (l *Lane) Found(ids []int64) { l.found(arrivals.OfTransaction(ids)) }
 
+// FoundByClaim is Found for a transaction that has also claimed some of its items. It wakes none, and returns the wakes
+// that the claim has missed.
+func (l *Lane) FoundByClaim(ids []int64, claimed []machine.Item) (missing map[int64]Wake) {
+	l.found(arrivals.Found{Lowest: slices.Min(ids)})
+	l.lanes.news.found()
+	missing = make(map[int64]Wake, len(ids))
+	announced := false
+	for _, id := range ids {
+		missing[id] = Wake{ID: id, Swept: true}
+		if !l.streaming() || l.known.add(id) {
+			l.countPassed(1)
+		} else {
+			announced = true
+		}
+	}
+	if announced { // the stream was quicker than the reply
+		l.queue.Overtake(func(id int64, _ time.Time) bool {
+			_, isNew := missing[id]
+			return isNew
+		})
+	}
+	for i := range claimed {
+		delete(missing, claimed[i].ID)
+	}
+	return missing
+}
+
 // found takes new items that the stream may not have announced yet.
 //
 // Those of a large transaction are left to the stream for bulkPatience. Under a high load, the stream is always a little
