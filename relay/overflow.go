@@ -297,10 +297,20 @@ func (o *overflow) failLocked(why string, asked time.Duration) {
 func (o *overflow) opening() job.Job {
 	return job.Job{First: job.Never, Every: job.Never, Wake: o.wanted, Run: job.Infallible(func(ctx context.Context) {
 		o.mu.Lock()
-		open, due := o.open, !time.Now().Before(o.notBefore)
+		open := o.open
+		due := !time.Now().Before(o.notBefore)
+		untried := o.notBefore.IsZero()
 		o.mu.Unlock()
-		if open || due && o.check(ctx) {
-			o.readReports(ctx)
+		switch {
+		case !open && untried: // items wait for both answers, so ask for both at once
+			passed := make(chan bool, 1)
+			crash.Go(func() { passed <- o.check(ctx) })
+			read := o.readReports(ctx)
+			if <-passed {
+				o.noteReports(ctx, read)
+			}
+		case open || due && o.check(ctx):
+			o.noteReports(ctx, o.readReports(ctx))
 		}
 	})}
 }

@@ -1,8 +1,10 @@
 package relay
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -29,6 +31,7 @@ const (
 	singlePath  = "/v1/billing/meter_events"
 	sessionPath = "/v2/billing/meter_event_session"
 	streamPath  = "/v2/billing/meter_event_stream"
+	reportsPath = "/v2/core/events"
 )
 
 // twoRoutes is a Stripe that takes one call at a time for a customer, and whose routes don't know each other's identifiers.
@@ -157,6 +160,26 @@ func TestOnlyWhatWouldWaitOverflows(t *testing.T) {
 	if noted, err := audit.StreamedWithin(t.Context(), db.Pool(), "stripe", time.Hour); !noted {
 		t.Errorf("nothing will poll the error reports: %v", err)
 	}
+}
+
+// Items wait while the stream opens. Here Stripe gives its token only once the error reports have been asked for.
+func TestStreamIsCheckedWhileReportsAreRead(t *testing.T) {
+	t.Parallel()
+	db, box := pgtest.Migrated(t), newTwoRoutes(t)
+	asked, noteAsked := context.WithCancel(t.Context())
+	defer noteAsked()
+	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case reportsPath:
+			noteAsked()
+		case sessionPath:
+			<-asked.Done()
+		}
+		box.Handler().ServeHTTP(w, r)
+	}))
+	t.Cleanup(gate.Close)
+	box.url = gate.URL
+	opensTheStream(t, start(t, db.URL(), box.sender("auto"), nil), db.Pool())
 }
 
 func TestNothingOverflows(t *testing.T) {

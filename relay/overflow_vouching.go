@@ -33,31 +33,48 @@ type reportsAccess struct {
 	notBefore time.Time // the next try
 }
 
-// readReports tries to read the error reports, unless that has worked, or has just failed.
-func (o *overflow) readReports(ctx context.Context) {
+// reportsRead is the result of exporter.Overflow.ReadReports.
+type reportsRead struct {
+	refused bool
+	err     error
+}
+
+// readReports tries to read the error reports. It returns nil if that has worked before, or has just failed.
+func (o *overflow) readReports(ctx context.Context) *reportsRead {
 	o.mu.Lock()
 	access := o.reports
 	o.mu.Unlock()
 	if access.works || time.Now().Before(access.notBefore) {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	refused, err := o.stream.ReadReports(ctx)
+	return &reportsRead{refused: refused, err: err}
+}
+
+// noteReports records the result of readReports. It only matters for a stream that is open.
+func (o *overflow) noteReports(ctx context.Context, read *reportsRead) {
+	if read == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
+	defer cancel()
 	db, lane := o.sender.config.Pool, o.sender.name
+	var access reportsAccess
 	var noting error
-	if err == nil {
-		access = reportsAccess{works: true}
+	if read.err == nil {
+		access.works = true
 		noting = audit.NoteReportsRead(ctx, db, lane)
 	} else {
-		access.failure = "its error reports can't be read: " + o.sender.failedCheck(err).Detail
+		access.failure = "its error reports can't be read: " + o.sender.failedCheck(read.err).Detail
 		access.notBefore = time.Now().Add(heedReportsEvery)
 	}
-	if refused {
+	if read.refused {
 		access.notBefore = time.Now().Add(refusedReportsPause)
 		noting = audit.NoteReportsRefused(ctx, db, lane, false)
 	}
-	if err := errors.Join(err, noting); err != nil {
+	if err := errors.Join(read.err, noting); err != nil {
 		o.sender.log.Debug("the provider's error reports weren't read", "error", err)
 	}
 	o.mu.Lock()
