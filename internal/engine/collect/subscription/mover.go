@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -312,14 +313,24 @@ func (m *mover) logUnsent(r unsent) {
 	}
 }
 
-// wakeLanes passes the new items on, lane by lane.
+// smallTransaction is the most items that a lane wakes at once. It leaves more to the stream, as a backlog.
+const smallTransaction = 100
+
+// wakeLanes passes the new items on, lane by lane. A move that has emptied the table has no backlog, but what has gathered
+// during the move before. The stream would need longest for those items just when the load is highest.
 func (m *mover) wakeLanes(r moved) {
 	if m.enqueued == nil {
 		return
 	}
 	for lane, ids := range r.byLane() {
-		if lane != r.toldLane {
+		switch {
+		case lane == r.toldLane:
+		case r.more():
 			m.enqueued(lane, ids)
+		default:
+			for some := range slices.Chunk(ids, smallTransaction) {
+				m.enqueued(lane, some)
+			}
 		}
 	}
 }

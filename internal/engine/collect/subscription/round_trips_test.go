@@ -2,6 +2,7 @@ package subscription
 
 import (
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -40,6 +41,22 @@ func TestRoundTripsOfAMoveAndAClaim(t *testing.T) {
 	}
 	if move != 1 || claim != 1 {
 		t.Errorf("a move takes %d round trips and a claim %d, want 1 each", move, claim)
+	}
+}
+
+// A lane leaves the items of a large transaction to the stream. Only a backlog may look like one.
+func TestMoveThatEmptiesTheTableWakesAllOfItsItems(t *testing.T) {
+	var sizes []int
+	m := mover{enqueued: func(_ string, ids []int64) { sizes = append(sizes, len(ids)) }}
+	for _, c := range []struct {
+		outcome string
+		want    []int
+	}{{"done", []int{100, 100, 50}}, {"more", []int{250}}} {
+		sizes = nil
+		m.wakeLanes(moved{outcome: c.outcome, ids: make([]int64, 250), lanes: slices.Repeat([]string{"events"}, 250)})
+		if !slices.Equal(sizes, c.want) {
+			t.Errorf("a move with the outcome %s has woken %v, want %v", c.outcome, sizes, c.want)
+		}
 	}
 }
 
