@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -35,14 +36,10 @@ func TestVetWithOldStrings(t *testing.T) {
 	if _, err := producer.Exec(t.Context(), `SET standard_conforming_strings = off`); err != nil {
 		t.Fatal(err)
 	}
-	for value, want := range map[string]string{"1.5": "pending", "-1.5": "pending", "1,5": "quarantined", "001": "quarantined"} {
-		_, err := producer.Exec(t.Context(), `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-			VALUES ('t', $1, 'test', '1', $2)`, value, now(fmt.Sprintf(`"value": %q`, value)))
-		if err != nil {
-			t.Fatalf("%s: %v", value, err)
-		}
-		if got := one[string](t, db, `SELECT state FROM weir.items WHERE subject_ref = $1`, value); got != want {
-			t.Errorf("%s is %s, want %s", value, got, want)
+	for value, refused := range map[string]bool{"1.5": false, "-1.5": false, "1,5": true, "001": true} {
+		_, err := producer.Exec(t.Context(), `SELECT weir.enqueue('t', $1, 'test', '1', $2)`, value, now(fmt.Sprintf(`"value": %q`, value)))
+		if (err != nil) != refused || refused && !pgerr.Is(err, "23514") {
+			t.Errorf("%s: got %v, want it refused: %v", value, err, refused)
 		}
 	}
 }

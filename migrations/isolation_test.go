@@ -86,8 +86,8 @@ SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_e
 		if n := one[int](t, db, `SELECT count(*) FROM weir.removed_items`); n != 1 {
 			t.Errorf("%s: %d identities count as removed, want 1", level, n)
 		}
-		if n := one[int](t, db, `SELECT count(*) FROM weir.attention`); n != 5 {
-			t.Errorf("%s: %d items wait for a person, want 5", level, n)
+		if n := one[int](t, db, `SELECT count(*) FROM weir.attention`); n != 4 {
+			t.Errorf("%s: %d items wait for a person, want 4", level, n)
 		}
 		if got := one[string](t, db, outcome); first == "" {
 			first = got

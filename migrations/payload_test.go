@@ -64,7 +64,7 @@ func TestPayloadProblem(t *testing.T) {
 		kinds, payloads = append(kinds, []string{"usage", "adjustment"}[random.IntN(2)]), append(payloads, string(object))
 	}
 	rows, err := db.Pool().Query(t.Context(), `
-		SELECT kind, payload::jsonb::text, coalesce(weir.payload_problem(kind, payload::jsonb, NULL), '')
+		SELECT kind, payload::jsonb::text, coalesce(weir.payload_problem(kind, payload::jsonb), '')
 		  FROM unnest($1::text[], $2::text[]) AS c (kind, payload)`, kinds, payloads)
 	if err != nil {
 		t.Fatal(err)
@@ -92,8 +92,7 @@ func TestPayloadProblem(t *testing.T) {
 	}
 }
 
-// The door lets plain payloads pass without reading them by the rule. Each case, as of today and alone in its
-// statement, is held where the rule says so.
+// The door lets plain payloads pass without reading them by the rule. Each case is refused where the rule says so.
 func TestDoorKeepsToTheRule(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
@@ -118,23 +117,8 @@ func TestDoorKeepsToTheRule(t *testing.T) {
 			objects = append(objects, object)
 		}
 	}
-	for i, object := range objects {
-		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', $1, 'test', '1', $2)`, fmt.Sprint(i), object)
-	}
-	rows, err := db.Pool().Query(t.Context(), `SELECT payload::text, coalesce(weir.payload_problem('usage', payload, inserted_at), ''), coalesce(last_error, '')
-		FROM weir.items WHERE left(weir.payload_problem('usage', payload, inserted_at), 300) IS DISTINCT FROM last_error`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for rows.Next() {
-		var object, want, got string
-		if err := rows.Scan(&object, &want, &got); err != nil {
-			t.Fatal(err)
-		}
-		t.Errorf("%s\nthe door %q\nthe rule %q", object, got, want)
-	}
-	if err := rows.Err(); err != nil {
-		t.Fatal(err)
+	for _, object := range objects {
+		enqueueByTheRule(t, db, object)
 	}
 }
 

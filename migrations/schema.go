@@ -20,10 +20,11 @@ type Part struct {
 	Statement string `json:"statement"`
 }
 
-// Optional reports whether weir works without the part: the relay holds the items that the trigger vet would refuse
-// earlier. ALWAYS matters only in a session that acts as a replica, and a restore with --disable-triggers loses it.
+// Optional reports whether weir works without the part: the relay holds the items that weir.vet, once a trigger, would
+// refuse earlier. ALWAYS matters only in a session that acts as a replica, and a restore with --disable-triggers loses it.
 func (p Part) Optional() bool {
-	return strings.HasSuffix(p.Name, "TRIGGER vet") || p.Name == "trigger vet of outbox" || strings.Contains(p.Name, " ENABLE ALWAYS ")
+	vets := strings.HasPrefix(p.Name, "function vet(text") || strings.HasSuffix(p.Name, "TRIGGER vet") || p.Name == "trigger vet of outbox"
+	return vets || strings.Contains(p.Name, " ENABLE ALWAYS ")
 }
 
 // schema lists the parts that the migrations create. A test writes it.

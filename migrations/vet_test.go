@@ -1,10 +1,13 @@
 package migrations_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -15,43 +18,63 @@ func now(changes ...string) string {
 	return "{" + strings.Join(append(fields, changes...), ", ") + "}" // jsonb keeps the last of each name
 }
 
-// A payload that could never be sent is held at the door of a plain INSERT, and refused by weir.enqueue(), in the same
-// words.
+// enqueueError calls weir.enqueue for a lane, and returns its message of refusal, or "".
+func enqueueError(t *testing.T, db *pgtest.DB, lane, payload string) string {
+	t.Helper()
+	_, err := db.Pool().Exec(t.Context(), `SELECT weir.enqueue('t', gen_random_uuid()::text, 'test', '1', $2, exporter => $1)`, lane, payload)
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "23514" {
+		return pg.Message
+	} else if err != nil {
+		t.Fatal(err)
+	}
+	return ""
+}
+
+// enqueueByTheRule checks that weir.enqueue refuses a payload if weir.payload_problem does, and returns whether it has.
+func enqueueByTheRule(t *testing.T, db *pgtest.DB, payload string) (refused bool) {
+	t.Helper()
+	problem := one[string](t, db, `SELECT coalesce(weir.payload_problem('usage', $1), '')`, payload)
+	_, words, refused := strings.Cut(problem, ": ")
+	if got := enqueueError(t, db, "stripe", payload); (got != "") != refused || !strings.HasSuffix(got, words) {
+		t.Errorf("%s\nweir.enqueue %q\nthe rule %q", payload, got, problem)
+	}
+	return refused
+}
+
+// weir.enqueue refuses a malformed payload, but no usage for its date. A plain INSERT leaves both to the relay.
 func TestVet(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Vet(t)
-	const insert = `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, quarantine_reason)
-		VALUES ('t', $1, $2, 'test', '1', $3, nullif($4, ''))`
-	for n, tt := range []struct{ name, lane, payload, held, want string }{
-		{"fine", "stripe", now(), "", "pending"},
-		{"fine, and odd", "stripe", now(`"value": -0.5`, `"dimensions": {"a": "ü"}`), "", "pending"},
-		{"ahead", "stripe", now(fmt.Sprintf(`"timestamp": %d`, time.Now().Add(20*time.Hour).Unix())), "", "pending"},
-		{"no zone", "stripe", now(`"timestamp": "2026-03-01T12:00:00"`), "", "quarantined timestamp_invalid timestamp_invalid: timestamp names no time zone"},
-		{"milliseconds", "stripe", now(`"timestamp": 1772366400000`), "", "quarantined timestamp_invalid timestamp_invalid: timestamp 1772366400000 is outside"},
-		{"float", "stripe", now(`"value": 0.30000000000000004`), "", "quarantined invalid_value invalid_value: value has more than 15 digits"},
-		{"misspelt", "stripe", now(`"customer": null`, `"custmer": "cus_1"`), "", "quarantined no_customer no_customer: customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?"},
-		{"old", "stripe", now(`"timestamp": "2020-03-01T12:00:00Z"`), "", "quarantined timestamp_window timestamp_window: the usage of 2020-03-01T12:00:00Z is more than 35 days old"},
-		{"empty", "stripe", `{}`, "", "quarantined no_meter no_meter: meter is missing"},
-		{"the producer's own reason", "stripe", `{}`, "unclear", "quarantined unclear"},
-		{"another lane", "webhook", `{}`, "", "pending"},
+	kept := 0
+	for _, tt := range []struct{ name, lane, payload, refusal string }{
+		{"fine", "stripe", now(), ""},
+		{"fine, and odd", "stripe", now(`"value": -0.5`, `"dimensions": {"a": "ü"}`), ""},
+		{"ahead", "stripe", now(fmt.Sprintf(`"timestamp": %d`, time.Now().Add(20*time.Hour).Unix())), ""},
+		{"far ahead", "stripe", now(`"timestamp": "2999-03-01T12:00:00Z"`), ""},
+		{"old", "stripe", now(`"timestamp": "2020-03-01T12:00:00Z"`), ""},
+		{"old, and odd", "stripe", now(`"timestamp": "2020-02-29T12:00:00Z"`), ""},
+		{"no zone", "stripe", now(`"timestamp": "2026-03-01T12:00:00"`), "timestamp names no time zone"},
+		{"milliseconds", "stripe", now(`"timestamp": 1772366400000`), "timestamp 1772366400000 is outside"},
+		{"float", "stripe", now(`"value": 0.30000000000000004`), "value has more than 15 digits"},
+		{"misspelt", "stripe", now(`"customer": null`, `"custmer": "cus_1"`), "customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?"},
+		{"empty", "stripe", `{}`, "meter is missing"},
+		{"another lane", "webhook", `{}`, ""},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			db.Exec(t, insert, tt.name, tt.lane, tt.payload, tt.held)
-			got := one[string](t, db, `SELECT concat_ws(' ', state, quarantine_reason, last_error) FROM weir.items WHERE subject_ref = $1`, tt.name)
-			if !strings.HasPrefix(got, tt.want) {
-				t.Errorf("inserted: %s, want %s", got, tt.want)
-			}
-			_, err := db.Pool().Exec(t.Context(), `SELECT weir.enqueue('t', $1, 'test', '1', $2, exporter => $3, quarantine_reason => nullif($4, ''))`,
-				fmt.Sprint("e", n), tt.payload, tt.lane, tt.held)
-			_, words, wrong := strings.Cut(tt.want, ": ")
-			if (err != nil) != wrong || wrong && !strings.Contains(err.Error(), words) {
-				t.Errorf("weir.enqueue: %v, want %q", err, words)
-			}
-		})
+		if got := enqueueError(t, db, tt.lane, tt.payload); (got == "") != (tt.refusal == "") || !strings.Contains(got, tt.refusal) {
+			t.Errorf("%s: weir.enqueue says %q, want %q", tt.name, got, tt.refusal)
+		}
+		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, payload) VALUES ('t', $1, $2, 'test', $3)`,
+			tt.name, tt.lane, tt.payload)
+		kept++
+		if tt.refusal == "" {
+			kept++
+		}
 	}
-	if n := one[int](t, db, `SELECT count(*) FROM weir.outbox WHERE subject_ref LIKE 'e%'`); n != 1+5 {
-		t.Errorf("weir.enqueue has left %d items", n)
+	if n := one[int](t, db, `SELECT count(*) FROM weir.items WHERE state = 'pending'`); n != kept {
+		t.Errorf("%d items are pending, want %d", n, kept)
 	}
+	db.Exec(t, `SELECT weir.enqueue('t', 'the producer holds it', 'test', '1', '{}', quarantine_reason => 'unclear')`)
+	db.Exec(t, `SELECT weir.enqueue('t', 'empty', 'test', '1', '{}')`) // a repeat changes nothing
 }
 
 // Plain payloads skip the rule, so none that the rule refuses may count as plain.
@@ -59,30 +82,23 @@ func TestVetAgreesWithTheRule(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Vet(t)
-	// One statement an item: a lane's other items are read by the rule as soon as one isn't plain.
-	db.Exec(t, `
-DO $$
-DECLARE at jsonb;
-BEGIN
-    FOR at IN
-        SELECT to_jsonb(to_char(now() + month * interval '1 month', 'YYYY-MM-') || lpad(day::text, 2, '0') || clock)
-          FROM generate_series(-2, 1) month, generate_series(0, 32) day,
+	times := one[[]string](t, db, `
+SELECT array_agg(at::text)
+  FROM (SELECT to_jsonb(month || lpad(day::text, 2, '0') || clock)
+          FROM unnest('{2027-01-, 2027-02-, 2028-02-, 2027-04-}'::text[]) month, generate_series(0, 32) day,
                unnest('{T00:00:00Z, T23:59:59.999+00:00, T00:00:00+23:00, T24:00:00Z, T12:00:00.Z,
                         T00:00:00+14:59, T23:59:59.999999999-14:59, T12:00:00+02, T12:00:00+02:60}'::text[]) clock
-         UNION
-        SELECT to_jsonb(extract(epoch FROM now())::bigint + day * 86400 + more)
-          FROM unnest('{-36, -35, -34, 0, 1, 2}'::int[]) day, unnest('{-300, 0, 0.5, 300}'::numeric[]) more
-    LOOP
-        INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-        VALUES ('t', at, 'test', '1', jsonb_build_object('customer', 'c', 'meter', 'm', 'value', '1', 'timestamp', at));
-    END LOOP;
-    CREATE TABLE public.verdicts AS
-    SELECT subject_ref, state = 'pending' AS passed, weir.payload_problem(subject_kind, payload, now()) IS NULL AS fit FROM weir.items;
-END $$`)
-	if got := one[string](t, db, `SELECT coalesce(string_agg(subject_ref, ' '), '') FROM public.verdicts WHERE passed <> fit`); got != "" {
-		t.Errorf("the trigger and the rule differ for %s", got)
+         UNION ALL
+        SELECT to_jsonb(second + more)
+          FROM unnest('{-1, 0, 17723664, 1772366400, 253402300799, 253402300800}'::bigint[]) second,
+               unnest('{0, 0.0, 0.5}'::numeric[]) more) t (at)`)
+	refused := 0
+	for _, at := range times {
+		if enqueueByTheRule(t, db, now(`"timestamp": `+at)) {
+			refused++
+		}
 	}
-	if n := one[int](t, db, `SELECT count(DISTINCT fit) FROM public.verdicts`); n != 2 {
+	if refused == 0 || refused == len(times) {
 		t.Error("want times that fit and times that don't")
 	}
 }
@@ -91,20 +107,19 @@ END $$`)
 func TestUsualPayloadsArePlain(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Vet(t)
-	db.Exec(t, `CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb, now timestamptz) RETURNS text
+	db.Exec(t, `CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb) RETURNS text
 		RETURN 'unusual: the rule has read it'`)
-	for payload, want := range map[string]string{
-		now():             "pending",
-		now(`"value": 7`): "pending",
-		now(fmt.Sprintf(`"timestamp": %d`, time.Now().Unix())):                                                   "pending",
-		now(fmt.Sprintf(`"timestamp": %q`, time.Now().In(time.FixedZone("", -8*3600)).Format(time.RFC3339Nano))): "pending",
-		now(`"dimensions": {"model": "large-2.1", "region": "eu"}`):                                              "pending",
-		strings.Replace(now(), "meter", "feature", 1):                                                            "pending",
-		now(`"dimensions": {"city": "Köln"}`):                                                                    "quarantined",
+	for payload, plain := range map[string]bool{
+		now():             true,
+		now(`"value": 7`): true,
+		now(fmt.Sprintf(`"timestamp": %d`, time.Now().Unix())):                                                   true,
+		now(fmt.Sprintf(`"timestamp": %q`, time.Now().In(time.FixedZone("", -8*3600)).Format(time.RFC3339Nano))): true,
+		now(`"dimensions": {"model": "large-2.1", "region": "eu"}`):                                              true,
+		strings.Replace(now(), "meter", "feature", 1):                                                            true,
+		now(`"dimensions": {"city": "Köln"}`):                                                                    false,
 	} {
-		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', md5($1), 'test', '1', $1::jsonb)`, payload)
-		if got := one[string](t, db, `SELECT state FROM weir.items WHERE subject_ref = md5($1)`, payload); got != want {
-			t.Errorf("%s is %s, want %s", payload, got, want)
+		if got := enqueueError(t, db, "stripe", payload) == ""; got != plain {
+			t.Errorf("%s is plain: %v, want %v", payload, got, plain)
 		}
 	}
 }
@@ -115,10 +130,9 @@ func TestVetAsksTheRelays(t *testing.T) {
 	db.Vet(t)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes)
 		VALUES ('r', '1', now(), '{"stripe": {"type": "null"}, "billing": {"type": "stripe"}, "fees": {"type": "stripe"}}')`)
-	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-		SELECT 't', n, lane, 'test', '1', '{}' FROM unnest('{stripe, billing, stripe, other, fees}'::text[]) WITH ORDINALITY i (lane, n)`)
-	const want = "stripe pending, billing quarantined, stripe pending, other pending, fees quarantined"
-	if got := one[string](t, db, `SELECT string_agg(exporter || ' ' || state, ', ' ORDER BY id) FROM weir.items`); got != want {
-		t.Errorf("got %s", got)
+	for lane, want := range map[string]bool{"stripe": false, "billing": true, "other": false, "fees": true} {
+		if got := enqueueError(t, db, lane, `{}`) != ""; got != want {
+			t.Errorf("lane %s refuses an empty payload: %v, want %v", lane, got, want)
+		}
 	}
 }

@@ -44,9 +44,8 @@
 // Enqueueing works at every isolation level. Under SERIALIZABLE, new items and new raw usage add no conflicts between
 // transactions. Looking up a repeat is a read like any other.
 //
-// The check of payloads applies to the lanes that running relays announce as type stripe, and to the lane stripe unless
-// one gives it another type. While no relay runs, items of other lanes enter unchecked. The relay checks each before it
-// sends it, but allows more than 50 dimensions if they are short. In every lane, a payload has at most 1 MiB.
+// Enqueue refuses a malformed payload for the lane stripe, but no usage for its date. The relay checks each item of a billing
+// lane before it sends it. In every lane, a payload has at most 1 MiB.
 //
 //   - A producer without SELECT can still test a guess at a payload, since enqueuing another one is an error
 //     that names the keys which differ.

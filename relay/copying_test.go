@@ -89,7 +89,6 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 		execute(t, c.url, `TRUNCATE weir.outbox, weir.deliveries, weir.home`)
 		if by == "dump" {
 			c.lacks = pgtest.Dump(t, bin, original, twin, "app", "--data-only", "--disable-triggers", "-t", "weir.outbox", "-t", "weir.deliveries", "-t", "weir.home")
-			execute(t, c.url, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`) // the dump has enabled all of them
 		} else {
 			subscribe(t, original.URL("app"), c.url, "twin", "weir.outbox, weir.deliveries, weir.home")
 		}

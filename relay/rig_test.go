@@ -215,7 +215,7 @@ func private(t *testing.T, settings map[string]string) (*postgres.Cluster, *pgxp
 	}
 	t.Cleanup(pool.Close)
 	// As in pgtest.Migrated: the relay doesn't read payloads.
-	if _, err := pool.Exec(t.Context(), `ALTER TABLE weir.outbox DISABLE TRIGGER vet`); err != nil {
+	if _, err := pool.Exec(t.Context(), pgtest.AcceptAnyPayload); err != nil {
 		t.Fatal(err)
 	}
 	return c, pool

@@ -244,6 +244,7 @@ func TestReplace(t *testing.T) {
 		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 			VALUES ('t', $1, 'test', '1', jsonb_build_object('custmer', 'cus_1', 'meter', 'm', 'value', 1, 'timestamp', now()))`, ref)
 	}
+	db.QuarantineMalformed(t)
 	c.run("replace", "--tenant", "t").wants(exitOK, "Nothing to do", "no change is given")
 	c.run("replace", "1").wants(exitFindings, "no change is given")
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": 7}`).wants(exitFindings, "customer is not a string", "none of the items can be replaced")

@@ -96,7 +96,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 		{"milliseconds", payload("timestamp", "floor(extract(epoch FROM now()) * 1000)"), "", "weir replace %d --payload"},
 		{"float", payload("value", "0.30000000000000004"), "", `weir replace %d --payload '{"value":"0.3"}'`},
 		{"no customer", payload("customer", "NULL"), "", "weir list --attention --reason-code no_customer"},
-		{"old", payload("timestamp", "'2020-01-01T00:00:00Z'::text"), "", "weir abandon %d"},
+		{"old", payload("timestamp", "'2020-01-01T00:00:00Z'::text"), "timestamp_window", "weir abandon %d"},
 		{"other mode", payload("a", "1"), "mode_mismatch", "weir replace %d --mode live"},
 		{"mapping", payload("a", "1"), "feature_unmapped", "weir requeue %d"},
 		{"meter", payload("a", "1"), "meter_unknown", "weir doctor"},
@@ -111,6 +111,7 @@ func TestAdviceCanBePasted(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			db.QuarantineMalformed(t)
 			shown := s.paste(fmt.Sprint("weir show ", id))
 			want := tt.want
 			if strings.Contains(want, "%d") {

@@ -99,9 +99,9 @@ func TestFailedPartLeavesTheRest(t *testing.T) {
 
 func TestReadersSeeNoQuoteOfAMaskedValue(t *testing.T) {
 	s := newStripeSite(t, "http.console.redact=email")
-	s.db.Vet(t)
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 		VALUES ('t', 's', 'test', '1', '{"customer": {"email": "lovelace"}, "meter": "m", "value": 1, "timestamp": 1700000000}')`)
+	s.db.QuarantineMalformed(t)
 	s.get("/items/1").has(`is not a string: {"email": "lovelace"}`)
 	s.reader().get("/items/1").has(`is not a string: {"email": (hidden)`).lacks("lovelace")
 	s.reader().get("/queue").is(200).lacks("lovelace")

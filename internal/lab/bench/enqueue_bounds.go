@@ -67,7 +67,7 @@ BEGIN
      WHERE id IN (SELECT id FROM inserted JOIN weir.removed_items USING (identity));
     UPDATE weir.bench_lean_deliveries
        SET state = 'quarantined', quarantine_reason = 'payload_invalid'
-     WHERE id IN (SELECT id FROM inserted WHERE weir.payload_problem(subject_kind, payload, now()) IS NOT NULL);
+     WHERE id IN (SELECT id FROM inserted WHERE weir.payload_problem(subject_kind, payload) IS NOT NULL);
     RETURN NULL;
 END
 $$;

@@ -55,10 +55,20 @@ func Migrated(t testing.TB) *DB {
 	return db
 }
 
-// Vet makes the database check payloads for Stripe when they are enqueued, as every other database does.
+// Vet makes weir.enqueue check payloads for Stripe, as it does in every other database.
 func (db *DB) Vet(t testing.TB) {
 	t.Helper()
-	db.Exec(t, `ALTER TABLE weir.outbox ENABLE TRIGGER vet`)
+	db.Exec(t, restoreVet)
+}
+
+// QuarantineMalformed quarantines the pending items whose payloads Stripe could never take, for tests without a relay.
+func (db *DB) QuarantineMalformed(t testing.TB) {
+	t.Helper()
+	db.Exec(t, `
+UPDATE weir.deliveries d
+   SET state = 'quarantined', from_state = d.state, quarantine_reason = split_part(problem, ':', 1), last_error = problem
+  FROM weir.outbox o, weir.payload_problem(o.subject_kind, o.payload) problem
+ WHERE o.id = d.id AND d.state = 'pending' AND problem IS NOT NULL`)
 }
 
 // originalSQL makes weir take a copy of the template for an original.

@@ -317,12 +317,3 @@ func TestMoverWaitsForItsRelaysHome(t *testing.T) {
 	state.History = w.text("SELECT " + machine.HistorySQL)
 	w.sends("1")
 }
-
-func TestMoveVetsOnlyItemsForStripe(t *testing.T) {
-	db := pgtest.Migrated(t)
-	db.Vet(t)
-	w := withOutbox(t, db.URL())
-	w.configure("", `}, {`+eventsItem+`, "lane": "stripe"`)
-	w.exec(`SELECT emit('a', 1); SELECT weir.move_searched('events', 1000, NULL, '{events}', NULL, NULL, 0, 0, false, '{}')`)
-	w.has(`SELECT string_agg(exporter || ' ' || state, ', ' ORDER BY id) FROM weir.items`, "events pending, stripe quarantined")
-}

@@ -1,5 +1,5 @@
 -- Enqueues an item unless it exists, and returns its id. weir.stage() raises if it exists with another payload, and
--- weir.vet() if it could never be sent. payload is required, and has a default only because it follows mapping_version.
+-- weir.vet() if that is malformed. payload is required, and has a default only because it follows mapping_version.
 CREATE OR REPLACE FUNCTION weir.enqueue(tenant_key text, subject_ref text, mode text, mapping_version text DEFAULT '1'::text, payload jsonb DEFAULT NULL::jsonb, subject_kind text DEFAULT 'usage'::text, exporter text DEFAULT 'stripe'::text, destination_account text DEFAULT ''::text, order_key text DEFAULT NULL::text, source text DEFAULT NULL::text, traceparent text DEFAULT NULL::text, quarantine_reason text DEFAULT NULL::text)
  RETURNS bigint
  LANGUAGE plpgsql

@@ -1,6 +1,6 @@
--- Why Stripe could never take an item with this payload, if it is enqueued now; NULL where it may, or where its producer holds
--- it back itself.
-CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb, now timestamp with time zone)
+-- Why Stripe could never take an item with this payload; NULL where it may, or where its producer holds it back itself.
+-- A date that is too old or too far ahead is left to the relay: such usage is still owed.
+CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb)
  RETURNS text
  LANGUAGE plpgsql
  IMMUTABLE PARALLEL SAFE
@@ -8,7 +8,6 @@ CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb
 AS $function$
 DECLARE
     problem text;
-    second  numeric;
 BEGIN
     IF payload -> 'attribution' = '"unresolved"' OR coalesce(payload ->> 'original_state', 'billed') <> 'billed' THEN
         RETURN NULL;
@@ -26,7 +25,7 @@ BEGIN
     IF problem IS NOT NULL THEN
         RETURN problem;
     END IF;
-    SELECT t.problem, t.second INTO problem, second FROM weir.read_time(payload, 'timestamp') t;
+    problem := (weir.read_time(payload, 'timestamp')).problem;
     IF problem IS NOT NULL THEN
         RETURN problem;
     ELSIF payload ->> 'dimensions' IS NOT NULL THEN
@@ -44,12 +43,6 @@ BEGIN
     IF payload ->> 'original' IS NOT NULL THEN
         problem := weir.text_problem(payload, 'original');
     END IF;
-    RETURN coalesce(problem, CASE
-        WHEN second < floor(extract(epoch FROM now - interval '35 days')) THEN
-             format('timestamp_window: the usage of %s is more than 35 days old: Stripe refuses it',
-                    to_char(to_timestamp(second) AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'))
-        WHEN second > extract(epoch FROM now + interval '1 day 4 minutes') THEN
-             format('timestamp_window: the usage of %s lies more than a day in the future',
-                    to_char(to_timestamp(second) AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"')) END);
+    RETURN problem;
 END
 $function$;

@@ -16,7 +16,10 @@ DECLARE
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'AFTER' THEN
         RAISE EXCEPTION 'weir.stage() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
-    ELSIF current_setting('transaction_isolation') = 'serializable' THEN
+    ELSIF current_setting('weir.unfit', true) = 'refuse' THEN
+        PERFORM weir.vet(i.exporter, i.subject_kind, i.subject_ref, i.payload) FROM inserted i WHERE i.quarantine_reason IS NULL;
+    END IF;
+    IF current_setting('transaction_isolation') = 'serializable' THEN
         -- Package outbox sets weir.twins for one statement, and reads weir.skipped after it.
         PERFORM set_config('weir.skipped', ARRAY(
                 SELECT i.id
@@ -40,22 +43,25 @@ BEGIN
                   OR concat(i.tenant_key, i.subject_kind, i.subject_ref, i.destination_account, i.mapping_version,
                             i.order_key, i.source) COLLATE "C" ~ '[^!-~]'
                   OR i.id > drawn
-                  OR i.inserted_at < statement_timestamp() - interval '1 minute'
-                  OR i.inserted_at > clock_timestamp() + interval '1 minute'
+                  OR i.inserted_at NOT BETWEEN statement_timestamp() AND clock_timestamp()
                 THEN weir.fit(i.id, i.inserted_at) ELSE true END
         ON CONFLICT (identity_hash) DO NOTHING;
     GET DIAGNOSTICS staged = ROW_COUNT;
 
     -- After the insert, which has waited for others: now their rows can be seen. Nearly all items are staged and unknown,
     -- and cost no more than this query. It makes one row of each item and two of a known one, since an aggregate is dearer
-    -- to set up. OFFSET 0 and LIMIT 1 keep each look-up one by index.
-    PERFORM generate_series(0, (EXISTS (SELECT FROM weir.by_identity(i.identity) o WHERE o.id <> i.id)
-                                OR EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
+    -- to set up. OFFSET 0 keeps each look-up one by index.
+    PERFORM generate_series(0, (EXISTS (SELECT FROM weir.removed_items r WHERE r.identity = i.identity OFFSET 0)
                                 OR EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = i.tenant_key COLLATE "C" OFFSET 0))::int)
        FROM inserted i;
     GET DIAGNOSTICS looked = ROW_COUNT;
-    IF looked = staged THEN
+    IF looked = staged AND current_setting('transaction_isolation') <> 'repeatable read' THEN
         RETURN NEW;
+    ELSIF looked = staged THEN -- the snapshot may have a twin that the index has lost since
+        PERFORM FROM inserted i, weir.by_identity(i.identity) o WHERE o.id <> i.id LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN NEW;
+        END IF;
     END IF;
 
     SELECT o.id, i.subject_ref, o.payload AS stored, i.payload AS given

@@ -39,6 +39,20 @@ BEGIN
         PERFORM weir.refuse_twin(twin.id, item.subject_ref, twin.payload, item.payload);
     END IF;
 
+    -- The snapshot may have a twin that has been packed since. Only a read finds that, so it is made only if a pack may have
+    -- been written meanwhile: each replaces the row of weir.announce().
+    IF staged AND weir.used_at(item.payload) < clock_timestamp() - interval '24 hours' THEN
+        PERFORM FROM weir.by_identity(item.identity) o
+          WHERE o.id <> item.id
+            AND EXISTS (SELECT FROM weir.packed_ids)
+            AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in IS NOT NULL AND xmax = '0')
+            AND current_setting('transaction_isolation') = 'serializable';
+        IF FOUND THEN
+            RAISE EXCEPTION 'weir.outbox: item % has been packed during this transaction', item.subject_ref
+                USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
+        END IF;
+    END IF;
+
     INSERT INTO weir.removed_items (identity, exporter)
     VALUES (item.identity, item.exporter)
         ON CONFLICT DO NOTHING

@@ -54,7 +54,7 @@ WITH waiting AS MATERIALIZED (
              GROUP BY w.source, w.tenant_key, w.meter, w.from_at, m.max_series
             HAVING count(*) > m.max_series OR bool_or(held = 'max_series')) crowded
      GROUP BY meter, tenant_key
-     UNION ALL -- the common cases: weir.vet() quarantines the items of all of them
+     UNION ALL -- the common cases: the relay quarantines the items of all of them
     SELECT 'dimension', meter, tenant_key, min(from_at), count(*)
       FROM waiting w
       JOIN meters m USING (meter)
