@@ -15,7 +15,7 @@ type Mismatch struct {
 
 // compareSQL reads a page of each table, both after the same id, and compares them up to the end of the shorter one. A
 // transaction writes both rows or none, and one statement sees both tables at the same moment. With $3, it also counts
-// the page's items.
+// the page's items, and on the last page the packed ones.
 const compareSQL = `
 WITH o AS MATERIALIZED (
     SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT $2
@@ -32,7 +32,13 @@ SELECT coalesce(upto, 0),
           FROM (SELECT exporter, state, count(*) AS items
                   FROM weir.deliveries
                  WHERE $3 AND id > $1 AND id <= coalesce(upto, (SELECT max(id) FROM d))
-                 GROUP BY exporter, state) c)
+                 GROUP BY exporter, state
+                 UNION ALL
+                SELECT exporter, unnest('{accepted,confirmed}'::text[]), unnest(ARRAY[sum(unconfirmed), sum(items - unconfirmed)])
+                  FROM weir.packs
+                 WHERE $3 AND upto IS NULL
+                 GROUP BY exporter) c
+         WHERE items > 0)
   FROM page`
 
 // Compare finds incomplete items among about limit items with ids above after. It returns the id after which to

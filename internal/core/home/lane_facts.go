@@ -67,5 +67,6 @@ func KnownLanes(ctx context.Context, db machine.DB) ([]string, error) {
 // HasItems reports whether a lane has any item in a mode. It reads all items if the lane has none, so no timer may use it.
 func HasItems(ctx context.Context, db machine.DB, lane, mode string) (bool, error) {
 	return fetch.Value[bool](ctx, db, "look for items of lane "+lane,
-		`SELECT EXISTS (SELECT FROM weir.outbox WHERE exporter = $1 AND mode = $2)`, lane, mode)
+		`SELECT EXISTS (SELECT FROM weir.packs WHERE exporter = $1 AND mode = $2)
+		     OR EXISTS (SELECT FROM weir.outbox WHERE exporter = $1 AND mode = $2)`, lane, mode)
 }

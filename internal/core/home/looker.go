@@ -28,10 +28,13 @@ type Looker struct {
 	Reason func(ctx context.Context, since string) (string, error)
 }
 
+const firstPackedSQL = `(SELECT inserted_from FROM weir.packs ORDER BY id LIMIT 1)`
+
 // edgesSQL returns the earlier insert time of the rows with the lowest and the highest id. Copied rows are at one of
 // these ends.
 const edgesSQL = `(SELECT min(inserted_at) AS first
           FROM ((SELECT inserted_at FROM weir.outbox ORDER BY id LIMIT 1)
+                UNION ALL ` + firstPackedSQL + `
                 UNION ALL (SELECT inserted_at FROM weir.outbox ORDER BY id DESC LIMIT 1)) e)`
 
 // absentSQL returns the column absent of h, the row of weir.home, as of now: if no relay has worked for more than pause
@@ -213,7 +216,7 @@ func (l Looker) Look(ctx context.Context) (Finding, error) {
 // two of them.
 const servedSQL = `
 WITH RECURSIVE start (since) AS (
-    SELECT coalesce($1::timestamptz, (SELECT inserted_at FROM weir.outbox ORDER BY id LIMIT 1))),
+    SELECT coalesce($1::timestamptz, least((SELECT inserted_at FROM weir.outbox ORDER BY id LIMIT 1), ` + firstPackedSQL + `))),
 search (low, high) AS (
     SELECT min(id), max(id) FROM weir.outbox
      UNION ALL

@@ -34,9 +34,8 @@ const correctSQL = `
 WITH items AS MATERIALIZED (
     SELECT tenant_key, subject_ref, substring(subject_ref FROM '\d+$')::bigint AS revision,
            regexp_match(subject_ref, '^([a-z0-9_]+?)/(.+?)/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/') AS named
-      FROM weir.outbox
-     WHERE id = ANY ($1::bigint[])
-       AND subject_kind = '` + store.Kind + `'
+      FROM weir.items_by_id($1::bigint[])
+     WHERE subject_kind = '` + store.Kind + `'
 ), found AS MATERIALIZED (
     SELECT w.source, w.tenant_key, w.meter, w.from_at, w.dimensions
       FROM items o

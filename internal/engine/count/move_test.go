@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -69,7 +70,7 @@ func (f *fleet) bill() string {
 	var items, held []string
 	for _, d := range f.all {
 		db := f.dbs[d.Label].Pool()
-		items = append(items, text(f.t, db, `SELECT coalesce(json_agg(json_build_object('identity', identity, 'payload', payload, 'at', inserted_at)), '[]')::text FROM weir.outbox`))
+		items = append(items, text(f.t, db, `SELECT coalesce(json_agg(json_build_object('identity', identifier, 'payload', payload, 'at', inserted_at)), '[]')::text FROM weir.items`))
 		if why := text(f.t, db, `SELECT coalesce(string_agg(DISTINCT held, ' '), '') FROM weir.windows`); why != "" {
 			held = append(held, " | "+d.Label+" "+why)
 		}
@@ -88,7 +89,8 @@ func (f *fleet) plan(from, to string) (*databases.Handover, error) {
 
 // copy gives a database the rows that another has, or had: like a clone, or a standby that is behind.
 func (f *fleet) copy(from, to string) {
-	tables := []string{"usage", "cursors", "windows", "seen", "tenants", "edges", "customers", "usage_partitions", "outbox", "deliveries"}
+	tables := []string{"usage", "cursors", "windows", "seen", "tenants", "edges", "customers", "usage_partitions", "outbox", "deliveries",
+		"packs", "packed_ids", "packed_identities"}
 	commit(f.t, f.dbs[to], func(tx pgx.Tx) error {
 		_, err := tx.Exec(f.t.Context(), `SET LOCAL session_replication_role = replica; TRUNCATE weir.`+strings.Join(tables, ", weir."))
 		for _, table := range tables {
@@ -138,6 +140,11 @@ SELECT 'periods ' || string_agg(concat_ws(' ', meter, begins, value), ', ' ORDER
           FROM unnest($1::text[]) db, json_to_recordset(db::json) AS i (meter text, value numeric, timestamp timestamp)
          GROUP BY 1, 2) lines`, items); got != step {
 				f.t.Fatalf("step %d:\nwant %s\ngot  %s", i, step, got)
+			}
+		case "pack":
+			aged.Finish(f.t, f.dbs[w[1]].Pool())
+			if aged.Pack(f.t, f.get(w[1]).DB) == 0 {
+				f.t.Fatalf("step %d: nothing was packed", i)
 			}
 		case "alone": // a relay without the list
 			f.emit(w[1], "")

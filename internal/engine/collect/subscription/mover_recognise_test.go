@@ -23,7 +23,7 @@ const (
 // mark follows each that is quarantined as maybe_sent_before.
 func (w outboxWorld) adds(sql, want string) {
 	w.Helper()
-	last := w.text(`SELECT coalesce(max(id), 0) FROM weir.outbox`)
+	last := w.text(`SELECT coalesce(max(id), 0) FROM weir.items`)
 	w.exec(sql)
 	w.empty()
 	w.has(`

@@ -64,8 +64,8 @@ SELECT inserted_at, false, sum(hashtextextended(concat_ws(' ', tenant_key, meter
   FROM weir.usage
  GROUP BY 1
  UNION ALL
-SELECT inserted_at, true, sum(hashtextextended(encode(identity, 'hex'), 0))::text, ''
-  FROM weir.outbox
+SELECT inserted_at, true, sum(hashtextextended(identifier, 0))::text, ''
+  FROM weir.items
  WHERE subject_kind <> '` + store.Kind + `'
  GROUP BY 1
  ORDER BY 1, 2`

@@ -124,32 +124,27 @@ type sent struct {
 	At        time.Time // when the provider took it; far ahead if it hasn't
 }
 
-const sentSQL = `
-SELECT o.identity, o.id, o.tenant_key, o.payload::text,
-       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + doubt.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END
-  FROM weir.outbox o
-  JOIN weir.deliveries d USING (id)
- WHERE o.subject_kind = '` + store.Kind + `' AND `
+const sentColumnsSQL = `d.id, d.tenant_key, d.payload::text,
+       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + doubt.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END`
+
+const allSentSQL = `
+SELECT decode(substr(d.identifier, 6), 'hex'), ` + sentColumnsSQL + `
+  FROM weir.items d
+ WHERE d.subject_kind = '` + store.Kind + `'
+ ORDER BY d.id`
+
+const sentByIdentitySQL = `
+SELECT d.identity, ` + sentColumnsSQL + `
+  FROM weir.items_by_identity($1) d
+ ORDER BY d.id`
 
 // collisions returns the later item of each identity that both databases have. Two servers' clocks may differ, so one
 // that the provider has called a duplicate counts as an hour later.
 func collisions(ctx context.Context, d, other Listed) (lost []Lost, err error) {
-	read := func(d Listed, condition string, arg any) ([]sent, error) {
-		return fetch.Structs[sent](ctx, d.DB, "read the items of "+d.Label, sentSQL+condition, arg)
-	}
-	for after := int64(0); ; {
-		page, err := read(d, "o.id > $1 ORDER BY o.id LIMIT 10000", after)
-		if err != nil || len(page) == 0 {
-			return lost, err
-		}
-		ours, identities := map[string]sent{}, [][]byte{}
-		for _, item := range page {
-			ours[string(item.Identity)], identities, after = item, append(identities, item.Identity), item.ID
-		}
-		both, err := read(other, "o.id = ANY (ARRAY(SELECT id FROM weir.by_identities($1))) ORDER BY o.id", identities)
-		if err != nil {
-			return nil, err
-		}
+	ours := map[string]sent{}
+	var identities [][]byte
+	comparePage := func() error {
+		both, err := fetch.Structs[sent](ctx, other.DB, "read the items of "+other.Label, sentByIdentitySQL, identities)
 		for _, item := range both {
 			label := other.Label
 			if mine := ours[string(item.Identity)]; !mine.At.Before(item.At) {
@@ -157,7 +152,24 @@ func collisions(ctx context.Context, d, other Listed) (lost []Lost, err error) {
 			}
 			lost = append(lost, Lost{label, item.ID, item.TenantKey, item.Payload})
 		}
+		clear(ours)
+		identities = nil
+		return err
 	}
+	var item sent
+	rows := fetch.Rows(ctx, d.DB, "read the items of "+d.Label, allSentSQL)
+	err = rows.Each([]any{&item.Identity, &item.ID, &item.TenantKey, &item.Payload, &item.At}, func() error {
+		ours[string(item.Identity)] = item
+		identities = append(identities, item.Identity)
+		if len(identities) < 10000 {
+			return nil
+		}
+		return comparePage()
+	})
+	if err == nil {
+		err = comparePage()
+	}
+	return lost, err
 }
 
 const inheritedSQL = `
@@ -165,7 +177,7 @@ SELECT (SELECT count(*) FROM weir.windows),
        count(*), count(*) FILTER (WHERE inserted_at >= $1 AND attempts > 0),
        EXISTS (SELECT FROM weir.usage_partitions WHERE emptied_at IS NOT NULL AND rows > 0 AND newest > $1 AND NOT starts_with(name, 'copied_')),
        $1 > now()
-  FROM weir.outbox JOIN weir.deliveries USING (id)
+  FROM weir.items
  WHERE inserted_at < $1 OR subject_kind = '` + store.Kind + `'`
 
 const ownerSQL = `SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'weir.outbox'::regclass`
@@ -250,6 +262,9 @@ UPDATE weir.past_windows p
          GROUP BY 1, 2) w
  WHERE (p.source, p.meter) = (w.source, w.meter)`
 
+// stopPackingSQL keeps items from moving into a pack that shedSQL doesn't see.
+const stopPackingSQL = `SELECT pg_advisory_xact_lock(hashtextextended('weir.packs', 0))`
+
 var shedSQL = statement("shed", store.Variables{"copied": "$1::timestamptz"})
 
 // Do renames the database in tx, after Plan and Prepare. Counting waits until tx ends. For a clone, the role must own the
@@ -266,6 +281,9 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 		leap := 10000 * (1 + slices.IndexFunc(r.All, func(d Listed) bool { return d.Label == r.Database.Label }))
 		_, err := tx.Exec(ctx, keepSQL, r.Name, leap)
 		return fetch.Wrap("rename the windows", err)
+	}
+	if _, err := tx.Exec(ctx, stopPackingSQL); err != nil {
+		return fmt.Errorf("wait for packing: %w", err)
 	}
 	if _, err := tx.Exec(ctx, shedSQL, r.CopiedAt); err != nil {
 		return fmt.Errorf("remove what the clone has inherited: %w", err)

@@ -113,9 +113,11 @@ SELECT item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.co
        weir.cutover(item.tenant_key, item.meter, item.first_at) c
  WHERE c.copy ->> 'lane' <> item.address ->> 'lane'
    AND (SELECT true
-          FROM weir.by_identity(weir.identity(
-               item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account',
-               item.address ->> 'mode', c.copy ->> 'mapping_version')) o
+          FROM weir.identity(item.tenant_key, 'window_copy', item.subject_ref, c.copy ->> 'lane', c.copy ->> 'account',
+                             item.address ->> 'mode', c.copy ->> 'mapping_version') wanted,
+               LATERAL (SELECT id FROM weir.by_identity(wanted)
+                         UNION ALL
+                        SELECT id FROM weir.packed_by_identity(ARRAY[wanted]) WHERE item.first_at < now() - interval '1 day') o
          LIMIT 1) IS NULL`
 
 // enqueue inserts the items in the order of their timestamps, and numbers them.

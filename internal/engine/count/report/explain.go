@@ -47,13 +47,12 @@ SELECT o.id, coalesce(o.payload ->> 'value', ''), w.source, w.tenant_key, w.mete
        CASE WHEN isfinite(w.to_at) THEN w.to_at END, trim_scale(w.total)::text, w.rows,
        CASE w.aggregate WHEN 'time_weighted' THEN w.to_at - interval '1 microsecond' ELSE w.last_at END,
        coalesce(w.names, (SELECT m.dimensions FROM weir.meters m WHERE m.meter = w.meter AND m.valid_from <= w.from_at ORDER BY m.valid_from DESC LIMIT 1))
-  FROM weir.outbox o
+  FROM weir.items_by_id(ARRAY[$1::bigint]) o
   JOIN weir.windows w ON w.tenant_key = o.tenant_key
                      AND w.source = split_part(o.subject_ref, '/', 1)
                      AND starts_with(o.subject_ref, concat_ws('/', w.source, w.meter, to_char(w.from_at AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), ''))
                      AND ` + store.ItemOfWindowSQL + `
- WHERE o.id = $1
-   AND o.subject_kind = 'window'`
+ WHERE o.subject_kind = 'window'`
 
 // windowRowsSQL finds the rows of a window among those of the query %s, which has the rows that the source $1 has
 // counted.

@@ -74,9 +74,14 @@ SELECT ref, mapping_version, configured, coalesce(
                        SELECT o.*
                          FROM unnest(ARRAY[sent.destination ->> 'account', as_configured.account]) either_account,
                               unnest('{live,test}'::text[]) either_mode,
-                              weir.by_identity(weir.identity(
+                              weir.identity(
                               w.tenant_key, 'window', sent.next_ref, coalesce(sent.destination ->> 'lane', as_configured.lane),
-                              either_account, either_mode, as_configured.mapping_version)) o
+                              either_account, either_mode, as_configured.mapping_version) wanted, LATERAL (
+                              SELECT id, subject_ref, payload, exporter, destination_account, mode FROM weir.by_identity(wanted)
+                               UNION ALL -- A packed item isn't replaced, so it tells only a destination that the window lacks.
+                              SELECT id, subject_ref, payload, exporter, destination_account, mode
+                                FROM weir.packed_by_identity(ARRAY[wanted])
+                               WHERE sent.destination IS NULL) o
                         LIMIT 1) item)
             SELECT destination FROM sent WHERE depth = (SELECT max(depth) FROM sent)) END,
        w.destination,

@@ -33,7 +33,14 @@ BEGIN
                               max(item) FILTER (WHERE stamp < date_trunc('minute', upper(during))
                                                   AND coalesce(merged.accepted <= upper(during), accepted_at < upper(during))) AS certain
                          FROM (SELECT) one
-                         LEFT JOIN (weir.window_items(w) sent JOIN weir.deliveries USING (id)) ON true
+                         LEFT JOIN LATERAL (
+                              WITH own AS MATERIALIZED (SELECT * FROM weir.window_items(w))
+                              SELECT own.*, d.first_attempt_at, d.accepted_at FROM own JOIN weir.deliveries d USING (id)
+                               UNION ALL
+                              SELECT p.id, p.inserted_at, (p.payload ->> 'timestamp')::timestamptz,
+                                     (p.payload ->> 'value')::numeric, p.first_attempt_at, p.accepted_at
+                                FROM weir.packed(ARRAY(SELECT id FROM own)) p
+                               WHERE w.from_at < now() - interval '1 day') sent ON true
                          LEFT JOIN LATERAL ( -- Merged levels differ in their timestamps. These times are rounded up.
                               SELECT sent.at + m.attempt_delay * interval '1 second' AS attempted,
                                      sent.at + m.accept_delay * interval '1 second' AS accepted

@@ -13,21 +13,25 @@ CREATE OR REPLACE FUNCTION weir.follow()
 AS $function$
 DECLARE
     highest bigint;
+    dated   timestamptz;
 BEGIN
     IF TG_RELID <> 'weir.outbox'::regclass OR TG_OP <> 'INSERT' OR TG_WHEN <> 'BEFORE' THEN
         RAISE EXCEPTION 'weir.follow() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
     END IF;
     IF current_setting('transaction_isolation') <> 'serializable' THEN
-        SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+        SELECT id, inserted_at INTO highest, dated FROM weir.outbox ORDER BY id DESC LIMIT 1;
     ELSIF pg_relation_size('weir.outbox') > 0 AND pg_sequence_last_value('weir.outbox_id_seq') IS NULL THEN
-        SELECT id INTO highest FROM weir.outbox ORDER BY id DESC LIMIT 1;
+        SELECT id, inserted_at INTO highest, dated FROM weir.outbox ORDER BY id DESC LIMIT 1;
     ELSE
-        SELECT id
-          INTO highest
+        SELECT id, accepted_at
+          INTO highest, dated
           FROM weir.deliveries
          WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL
          ORDER BY accepted_at DESC
          LIMIT 1;
+    END IF;
+    IF (dated > now() - interval '24 hours') IS NOT TRUE THEN -- later items may be packed
+        highest := greatest(highest, weir.last_packed_id());
     END IF;
     IF highest <= pg_sequence_last_value('weir.outbox_id_seq') THEN -- needs no query, but is NULL before the first draw
         RETURN NULL;

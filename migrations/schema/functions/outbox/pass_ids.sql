@@ -10,7 +10,7 @@ AS $function$
 BEGIN
     LOCK TABLE weir.outbox IN SHARE UPDATE EXCLUSIVE MODE; -- keeps out others who are here, and nobody else
     PERFORM setval('weir.outbox_id_seq', last + 1000000)
-       FROM (SELECT max(id) AS last FROM weir.outbox) o
+       FROM (SELECT greatest(max(id), weir.last_packed_id()) AS last FROM weir.outbox) o
       WHERE last > (SELECT last_value - (NOT is_called)::int FROM weir.outbox_id_seq);
 END
 $function$;

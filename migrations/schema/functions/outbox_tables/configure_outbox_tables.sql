@@ -30,7 +30,8 @@ BEGIN
                                      (entry.name, entry.settings, entry.relation, entry.key, entry.time_column, entry.timed,
                                       entry.key_sequence));
         IF entry.key_sequence IS NOT NULL AND entry.moved_keys = '{}' THEN -- an earlier entry may have moved rows
-            entry.moved_keys := weir.moved_keys(entry, ARRAY(SELECT id FROM weir.outbox ORDER BY id DESC LIMIT 100000));
+            entry.moved_keys := weir.moved_keys(entry, ARRAY(SELECT id FROM weir.outbox ORDER BY id DESC LIMIT 100000)
+                || ARRAY(SELECT generate_series(greatest(last - 99999, 1), last) FROM weir.last_packed_id() last));
         END IF;
         PERFORM pg_advisory_xact_lock(weir.move_lock(entry.name));
         INSERT INTO weir.outbox_tables (name, settings, relation, key, time_column, timed, origin, key_sequence, moved_keys, earlier_prefixes)

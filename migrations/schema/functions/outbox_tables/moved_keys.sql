@@ -19,8 +19,11 @@ DECLARE
 BEGIN
     SELECT key, o.inserted_at, o.row_created_at
       INTO item
-      FROM weir.outbox o, LATERAL (SELECT substring(substr(o.subject_ref, length(prefix) + 1) FROM '^[0-9]+')::numeric) k (key)
-     WHERE o.id = ANY (ids) AND starts_with(o.subject_ref, prefix) AND o.quarantine_reason IS NULL
+      FROM (SELECT subject_ref, inserted_at, row_created_at FROM weir.outbox WHERE id = ANY (ids) AND quarantine_reason IS NULL
+             UNION ALL
+            SELECT subject_ref, inserted_at, row_created_at FROM weir.packed(ids)) o,
+           LATERAL (SELECT substring(substr(o.subject_ref, length(prefix) + 1) FROM '^[0-9]+')::numeric) k (key)
+     WHERE starts_with(o.subject_ref, prefix)
      ORDER BY key > drawn, key DESC
      LIMIT 1;
     IF item.key > drawn THEN

@@ -32,6 +32,13 @@ BEGIN
             SELECT o.payload, o.row_created_at, o.due_at INTO known FROM weir.by_identity(wanted) o
              UNION ALL
             SELECT NULL, r.row_created_at, NULL FROM weir.removed_items r WHERE r.identity = wanted;
+            IF NOT FOUND THEN -- If retention has removed a pack, only its identities are known.
+                SELECT p.payload, p.row_created_at, NULL::timestamptz AS due_at
+                  INTO known
+                  FROM weir.packed_id(wanted) packed_id
+                  LEFT JOIN weir.packed(ARRAY[packed_id]) p ON true
+                 WHERE packed_id IS NOT NULL;
+            END IF;
             IF NOT FOUND THEN
                 EXIT WHEN number > 1;
                 CONTINUE; -- KEY#2 may be doubtful because of another item of its row

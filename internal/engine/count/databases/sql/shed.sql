@@ -33,8 +33,28 @@ WITH windows AS (
     DELETE FROM weir.outbox WHERE inserted_at < :copied OR subject_kind = 'window' RETURNING id
 ), deliveries AS (
     DELETE FROM weir.deliveries d USING items WHERE d.id = items.id RETURNING d.exporter, d.state
+), packs AS (
+    DELETE FROM weir.packs WHERE inserted_until < :copied OR subject_kind = 'window' RETURNING exporter, items, unconfirmed
+), parts AS MATERIALIZED ( -- of the packs that have the clone's own items too
+    SELECT pack, exporter, array_agg(id) AS ids, count(*) AS items, count(*) - count(confirmed_at) AS unconfirmed
+      FROM weir.packed_items
+     WHERE inserted_from < :copied AND inserted_until >= :copied AND subject_kind <> 'window' AND inserted_at < :copied
+     GROUP BY 1, 2
+), thinned AS (
+    UPDATE weir.packs k
+       SET id_steps = ARRAY(SELECT CASE WHEN k.id + step <> ALL (p.ids) THEN step END FROM unnest(k.id_steps) step),
+           items = k.items - p.items, unconfirmed = k.unconfirmed - p.unconfirmed, total = NULL
+      FROM parts p
+     WHERE k.id = p.pack
+), counts AS (
+    SELECT exporter, state, count(*) AS n FROM deliveries GROUP BY 1, 2
+     UNION ALL
+    SELECT exporter, unnest('{packed_accepted,packed_confirmed}'::text[]),
+           unnest(ARRAY[-sum(unconfirmed), -sum(items - unconfirmed)])
+      FROM (TABLE packs UNION ALL SELECT exporter, items, unconfirmed FROM parts) p
+     GROUP BY 1
 )
 INSERT INTO weir.removals (removed)
 SELECT jsonb_object_agg(exporter, states)
-  FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM (SELECT exporter, state, count(*) AS n FROM deliveries GROUP BY 1, 2) s GROUP BY 1) e
+  FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM counts GROUP BY 1) e
 HAVING count(*) > 0

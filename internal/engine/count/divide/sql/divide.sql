@@ -36,9 +36,9 @@ WITH given AS MATERIALIZED (
     SELECT i.tenant_key, i.subject_kind, r.subject_ref, i.exporter, i.destination_account, i.mode,
            i.mapping_version, i.payload || r.payload
       FROM old o, reversals r, weir.cutover(o.tenant_key, o.meter, coalesce(o.first_at, o.from_at)) c, LATERAL (
-           SELECT * FROM weir.by_identity(weir.identity(
+           SELECT * FROM weir.items_by_identity(ARRAY[weir.identity(
                   o.tenant_key, 'window_copy', o.ref || '/' || o.revision, c.copy ->> 'lane',
-                  c.copy ->> 'account', o.address ->> 'mode', c.copy ->> 'mapping_version'))
+                  c.copy ->> 'account', o.address ->> 'mode', c.copy ->> 'mapping_version')])
             LIMIT 1) i
  RETURNING subject_kind
 ), keys_left AS (

@@ -26,11 +26,12 @@ WITH given AS MATERIALIZED (
 ), items AS MATERIALIZED (
     SELECT r, o.id, min(o.inserted_at) OVER (PARTITION BY o.payload ->> 'timestamp') AS made, -- also for its reversal
            (o.payload ->> 'timestamp')::timestamptz AS at, (o.payload ->> 'value')::numeric AS value, o.inserted_at
-      FROM locked w, weir.address(w.whole) a, generate_series(greatest(w.revision - 9999, 1), w.revision + 1) r,
-           LATERAL (SELECT id, inserted_at, payload FROM weir.by_identity(weir.identity(
-                           w.tenant_key, 'window', a.ref || '/' || r, a.address ->> 'lane',
-                           a.address ->> 'account', a.address ->> 'mode', a.mapping_version))
-                     LIMIT 1) o
+      FROM locked w, weir.address(w.whole) a,
+           weir.items_by_identity(ARRAY(
+           SELECT weir.identity(w.tenant_key, 'window', a.ref || '/' || n, a.address ->> 'lane',
+                                a.address ->> 'account', a.address ->> 'mode', a.mapping_version)
+             FROM generate_series(greatest(w.revision - 9999, 1), w.revision + 1) n)) o,
+           LATERAL (SELECT split_part(o.subject_ref, '/', -1)::integer) revision (r)
      UNION ALL -- those that retention has merged
     SELECT m.r, o.id, o.inserted_at, stamp.at, m.value,
            least(o.inserted_at, stamp.at + (m.delay - 1) * interval '1 second') -- the second of its first attempt

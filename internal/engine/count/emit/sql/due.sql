@@ -65,6 +65,12 @@ SELECT w.ctid::text AS place, w.source, w.tenant_key, w.meter, w.dimensions, w.a
             FROM weir.merged_items k
            WHERE k.first_identity = weir.identity(w.tenant_key, 'window', route.ref || '/1', route.address ->> 'lane',
                                                   route.address ->> 'account', route.address ->> 'mode', route.mapping_version)
+           LIMIT 1) IS TRUE
+       OR greatest(w.from_at, w.billed_at) < now() - interval '1 day' AND ( -- Else its next item is too young to be packed.
+          SELECT true
+            FROM weir.packed_by_identity(ARRAY[weir.identity(
+                 w.tenant_key, 'window', route.subject_ref, route.address ->> 'lane',
+                 route.address ->> 'account', route.address ->> 'mode', route.mapping_version)])
            LIMIT 1) IS TRUE AS item_exists,
        w.aggregate IN ('sum', 'count')
    AND (w.meter = ANY (ARRAY(SELECT meter FROM weir.two_ways WHERE since IS NOT NULL AND tenants IS NULL))

@@ -138,9 +138,11 @@ SELECT place::text, share, torn IS TRUE AS torn, (tenant_key, meter, begins) IN 
        -- the correction of such an item.
        CASE WHEN line_ends < least(latest_period_ends, now()) AND (share > 0 OR share < 0 AND (
                  SELECT (o.payload ->> 'timestamp')::timestamptz > line_ends AND (o.payload ->> 'value')::numeric >= -share
-                   FROM weir.by_identity(weir.identity(
-                        shares.tenant_key, 'window', ref || '/' || revision, address ->> 'lane',
-                        address ->> 'account', address ->> 'mode', shares.mapping_version)) o
+                   FROM weir.identity(shares.tenant_key, 'window', ref || '/' || revision, address ->> 'lane',
+                                      address ->> 'account', address ->> 'mode', shares.mapping_version) latest,
+                        LATERAL (SELECT payload FROM weir.by_identity(latest)
+                                  UNION ALL
+                                 SELECT payload FROM weir.packed_by_identity(ARRAY[latest])) o
                   LIMIT 1))
             THEN (SELECT max(e.at)
                     FROM weir.edges e

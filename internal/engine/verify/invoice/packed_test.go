@@ -32,21 +32,21 @@ func (r *rig) countAndSend(value int, used, at time.Duration) {
 	}
 }
 
-// Three hours have the rows 10, 20, … 90, each in an item of its own. They are merged before the period's invoice is
+// Three hours have the rows 10, 20, … 90, each in an item of its own. They are packed before the period's invoice is
 // compared, or after that. Then a row comes late. Each unit costs a cent.
-func TestMergingChangesNoBill(t *testing.T) {
+func TestPackingChangesNoBill(t *testing.T) {
 	pgtest.Long(t)
 	for name, tt := range map[string]struct {
-		aggregate     string
-		late          int
-		dropped       bool // by a change of price
-		merged, cents int64
+		aggregate string
+		late      int
+		dropped   bool // by a change of price
+		cents     int64
 	}{
-		"a sum":         {aggregate: "sum", late: 700, merged: 6, cents: 450 + 700},
-		"a credit":      {aggregate: "sum", late: -400, merged: 6, cents: 450 - 400 + 5000},
-		"dropped usage": {aggregate: "sum", late: 700, dropped: true, merged: 6, cents: 450 + 700},
-		"a count":       {aggregate: "count", late: 700, merged: 6, cents: 10},
-		"a level":       {aggregate: "last", late: 90, merged: 6, cents: 90},
+		"a sum":         {aggregate: "sum", late: 700, cents: 450 + 700},
+		"a credit":      {aggregate: "sum", late: -400, cents: 450 - 400 + 5000},
+		"dropped usage": {aggregate: "sum", late: 700, dropped: true, cents: 450 + 700},
+		"a count":       {aggregate: "count", late: 700, cents: 10},
+		"a level":       {aggregate: "last", late: 90, cents: 90},
 		"a maximum":     {aggregate: "max", late: 700, cents: 700},
 		"keys":          {aggregate: "unique", late: 700, cents: 10},
 	} {
@@ -78,18 +78,19 @@ func TestMergingChangesNoBill(t *testing.T) {
 					if tt.dropped {
 						r.reprice(sub, age-15*day, oneCent, "")
 					}
-					merge := func(now string, least int64) {
+					pack := func(now string) {
 						if when != now {
 							return
 						}
-						if n := aged.Merge(t, r.relay, 0); n < least || n > tt.merged {
-							t.Errorf("merged %d items, want %d to %d", n, least, tt.merged)
+						aged.Backdate(t, r.db.Pool(), "d.first_attempt_at")
+						if n := aged.Pack(t, r.relay); n < 9 {
+							t.Errorf("packed %d items, want 9 or more", n)
 						}
 					}
-					merge("before", tt.merged)
+					pack("before")
 					r.settle("sk_test_weir")
 					r.hasBooks(books{})
-					merge("after", tt.merged/3) // the window of a line's first item stays, and that at a gap's end
+					pack("after")
 					if tt.late < 0 {
 						r.use("5000", age)
 					}
