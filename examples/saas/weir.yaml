@@ -5,7 +5,6 @@ usage:
            nullif(t.stripe_customer_id, '') AS customer
       FROM public.accounts t
   keep_windows: 400d # how long weir can explain a bill; it never deletes rows of your tables
-  merge_after: 36d # then an hour's confirmed items become one, to save disk
   # After a change, weir migrate up makes a database agree.
   tables:
     requests:

@@ -123,9 +123,6 @@ type Usage struct {
 	// How long weir.windows keeps the totals of each window after its end, at least 864h (36 days). weir removes only windows
 	// whose items are finished, and what they contained stays in the audit.
 	KeepWindows time.Duration `yaml:"keep_windows"`
-	// The age at which a window's confirmed items are merged into its last one, to save disk: at least 48h (2 days),
-	// or 0 for never. Their times and values stay.
-	MergeAfter time.Duration `yaml:"merge_after"`
 	// The meters, by their names in weir.usage.
 	Meters map[string]count.Meter `yaml:"meters"`
 	// The application's tables that feed the meters, by names of your choice.

@@ -43,3 +43,18 @@ func TestOldSettingsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// weir init has written usage.merge_after, so its refusal says what to do.
+func TestMergeAfterIsRefused(t *testing.T) {
+	for remedy, s := range map[string]Sources{
+		"delete this line":    {File: write(t, "usage: {merge_after: 36d}")},
+		"unset this variable": {File: write(t, ""), Env: []string{"WEIR_USAGE_MERGE_AFTER=2d"}},
+		"leave this flag out": {File: write(t, ""), Flags: []Flag{{"--set", "usage.merge_after", "2d"}}},
+	} {
+		s.Types = types
+		_, err := Load(s)
+		if got := fmt.Sprint(err); !strings.Contains(got, "usage.merge_after") || !strings.Contains(got, remedy) {
+			t.Errorf("got %v, want the setting's name and %q", err, remedy)
+		}
+	}
+}

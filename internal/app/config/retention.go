@@ -17,9 +17,6 @@ import (
 // enqueue an item again, and only its row shows that it was sent.
 const LeastKeep = 36 * 24 * time.Hour
 
-// LeastMergeAfter is the time for which Stripe drops the repeats of an event and lets it be cancelled, plus a day.
-const LeastMergeAfter = 2 * 24 * time.Hour
-
 // The shortest keep of a meter's lane, and of a lane of messages.
 const (
 	leastMeteredKeep = 24 * time.Hour
@@ -103,8 +100,6 @@ func (c *Config) warnRetention(lane string, warn warner) {
 }
 
 func (c *Config) validateRetention(wrong *setting.Problems) {
-	wrong.Check(c.Usage.MergeAfter == 0 || c.Usage.MergeAfter >= LeastMergeAfter, "usage.merge_after",
-		"%v: need 48h (2 days) or more, since an event can be repeated or cancelled for a day, or 0 for never", c.Usage.MergeAfter)
 	for _, rule := range c.Removals() {
 		l, at := c.Lanes[rule.Lane], setting.Path("lanes."+rule.Lane)
 		least := leastMessageKeep

@@ -14,9 +14,19 @@ import (
 // lookUp ends the refusal of a name if weir can't tell which one was meant.
 const lookUp = ". Run weir config reference for all settings, or see CHANGELOG.md for the renamed ones"
 
+// The setting that weir init wrote up to 0.12.0, and why it is refused.
+const (
+	mergeAfter = "usage.merge_after"
+	nowPacked  = "no longer exists, since relays pack old items without a setting: "
+)
+
 // refuseUnknown reports the variables and flags that match no setting, and adds to the refusal of a key where it belongs.
 func (o *overlay) refuseUnknown() {
 	for name := range sorted.Map(o.env) {
+		if name == variables(mergeAfter)[0] {
+			o.refuse(Origin{"env", name}, mergeAfter, nowPacked+"unset this variable")
+			continue
+		}
 		o.refuse(Origin{"env", shownVariable(name)}, "", "unknown variable"+o.variableHint(name))
 	}
 	var paths []string
@@ -24,13 +34,20 @@ func (o *overlay) refuseUnknown() {
 		paths = append(paths, l.path)
 	}
 	for path, refusal := range o.unknown {
-		if meant := deeper(path, paths); meant != "" {
+		if path == mergeAfter {
+			refusal.Path = path
+			refusal.Problem = nowPacked + "delete this line"
+		} else if meant := deeper(path, paths); meant != "" {
 			refusal.Path = path
 			refusal.Problem = "unknown key; did you mean " + meant + "?"
 		}
 	}
 	for _, f := range o.flags {
 		if slices.Contains(paths, f.Path) {
+			continue
+		}
+		if f.Path == mergeAfter {
+			o.refuse(Origin{"flag", f.Name}, f.Path, nowPacked+"leave this flag out")
 			continue
 		}
 		hint := cmp.Or(setting.DidYouMean(f.Path, paths), lookUp)

@@ -21,7 +21,7 @@ func (c *Config) validate() (errs []error) {
 		// A meter's every and expire_after are 0 by default, and the meter checks them.
 		optional := strings.HasPrefix(l.path, "usage.meters.") &&
 			(strings.HasSuffix(l.path, ".every") || strings.HasSuffix(l.path, ".expire_after"))
-		if d, ok := l.value.Interface().(time.Duration); ok && !optional && l.path != "usage.merge_after" {
+		if d, ok := l.value.Interface().(time.Duration); ok && !optional {
 			wrong.Positive(setting.Path(l.path), d)
 		}
 	}

@@ -15,12 +15,8 @@ import (
 
 // This file estimates the size at which weir's tables will level off.
 
-// The approximate bytes of rows with their indexes. The tables' own sizes would also count the space of removed rows.
-const (
-	itemBytes     = 700 // without its payload
-	identityBytes = 150
-	attemptBytes  = 200
-)
+// attemptBytes is about what a row of weir.attempts takes, with its indexes.
+const attemptBytes = 200
 
 const (
 	// fewItems and littleUsage, in bytes, are too little to show a rate.
@@ -67,12 +63,9 @@ func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 	var all []forecast
 	for _, in := range inflows {
 		if in.Items >= fewItems && d.Config.Lanes[in.Lane] != nil {
-			own := forecastEarly(d.Config, early, in.Lane)
+			own := earlyPerDay(early, in.Lane)
 			all = append(all, forecastLane(d.Config, in, own, purposes[in.Lane], removes(in.Lane)))
-			d.noteEvents(in, own.perDay)
-			if removes(in.Lane) {
-				d.noteSaving(in.Lane, own)
-			}
+			d.noteEvents(in, own)
 		}
 	}
 	usage, err := d.forecastUsage(ctx)
@@ -97,20 +90,21 @@ func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 func roughBytes(n float64) string { return units.Bytes(int64(n)) }
 
 // forecastLane returns the forecast of a lane. removes says whether any of its items are ever removed.
-func forecastLane(c *config.Config, in monitor.Inflow, early earlyItems, use purpose.Lane, removes bool) forecast {
+func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpose.Lane, removes bool) forecast {
 	lane := c.Lanes[in.Lane]
 	at := "lanes." + in.Lane
 	others := in.Over(24*time.Hour) * (1 - in.EarlyShare) // a day
-	size := itemBytes + in.PayloadBytes
+	perDay := others + early
+	sizes := monitor.SizesOf(c, in.Lane, in.PayloadBytes)
 	f := forecast{text: fmt.Sprintf("lane %s got about %s items in the last %s. At that rate ",
 		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}
 	fewerItems := "record raw usage, which weir adds up, instead of an item for each event"
-	if early.perDay > others {
+	if early > others {
 		fewerItems = "give your busiest meters a longer every"
 	}
 
 	if !removes {
-		f.growth = others*size + early.perDay*earlyItemBytes
+		f.growth = perDay * sizes.Old
 		f.text += "it grows by " + roughBytes(f.growth) + " a day and never levels off, since nothing removes its items"
 		switch {
 		case f.growth < busyGrowth:
@@ -122,16 +116,10 @@ func forecastLane(c *config.Config, in monitor.Inflow, early earlyItems, use pur
 		return f
 	}
 
-	othersLevel := others * lane.Keep.Hours() / 24 * size
-	f.level = othersLevel + early.level
+	f.level = perDay * sizes.Kept(lane.Keep)
 	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
-	byKeep := f.level - early.mergedLevel                   // what a shorter keep would lower
-	removed := others + (early.perDay - early.mergedPerDay) // items a day that leave an identity
-	if byKeep >= surprisingSize && c.Origin(at+".keep").Kind == "" {
+	if f.level >= surprisingSize && c.Origin(at+".keep").Kind == "" {
 		f.cure = "set " + at + ".keep"
-		if early.perDay > others && !merges(c, in.Lane) && early.saving > 0 {
-			f.cure = mergeSooner
-		}
 		if !use.OnlyMessages() {
 			f.cure += ", or " + fewerItems
 		}
@@ -141,10 +129,10 @@ func forecastLane(c *config.Config, in monitor.Inflow, early earlyItems, use pur
 		f.level += attempts
 		f.text += ", and its attempts at " + roughBytes(attempts) + " after " + units.Age(c.Retention.History)
 	}
-	if removed == 0 || use.OnlyMessages() && (lane.ForgetIdentities || lane.IsBroker()) {
+	if use.OnlyMessages() && (lane.ForgetIdentities || lane.IsBroker()) {
 		return f
 	}
-	f.growth = removed * identityBytes
+	f.growth = perDay * sizes.Identity
 	f.text += ". The identities of removed items then add " + roughBytes(f.growth) + " a day for ever"
 	switch {
 	case f.growth < busyGrowth || f.cure != "":

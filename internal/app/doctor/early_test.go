@@ -28,13 +28,12 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
   FROM generate_series(%d, %d) tenant, generate_series(1, 10) n, LATERAL (SELECT now() - n * interval '1 hour') h (at)`,
 			first, last))
 	}
-	meter := "every: 1s"
 	lane := ""
 	env := []string{"WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL=http://127.0.0.1:9"}
-	finds := func(usage string, want map[Level][]string) {
+	finds := func(want map[Level][]string) {
 		t.Helper()
 		file := filepath.Join(t.TempDir(), "weir.yaml")
-		if err := os.WriteFile(file, []byte(lane+"usage: {meters: {tokens: {"+meter+"}}, "+usage+"}"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte(lane+"usage: {meters: {tokens: {every: 1s}}}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		settings, err := config.Load(config.Sources{Types: lanes.Types(), File: file, Env: env})
@@ -60,43 +59,24 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 		}
 	}
 	busy(1, 1)
-	finds("merge_after: 36d", map[Level][]string{
+	finds(map[Level][]string{
 		OK: {"meter tokens, with every: 1s, made 36,000 items in the last 10h", "about 2.6 million events a month"},
 	})
 	busy(2, 45)
-	finds("merge_after: 36d", map[Level][]string{
-		OK:   {"its items level off at about"},
-		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
-	})
-	finds("merge_after: 36d", map[Level][]string{
+	finds(map[Level][]string{
 		OK:   {"With every: 30s, Stripe's sums and alerts would be nearly as fresh"},
-		Note: {"GiB less if its items were merged after two days: set usage.merge_after to 2d"},
-	})
-	finds("merge_after: 2d", map[Level][]string{OK: {"its items level off at about 17."}, Note: nil})
-
-	// The lane's sample shows a higher rate than the windows do. The excess is merged like the rest.
-	db.Exec(t, `SET LOCAL session_replication_role = replica;
-INSERT INTO weir.outbox (id, tenant_key, subject_kind, subject_ref, mode, mapping_version, payload, inserted_at)
-OVERRIDING SYSTEM VALUE
-SELECT 5000000 + 200 - near, 't', 'window', 'usage/tokens/' || near, 'test', '1', '{}', now() - interval '20 hours'
-  FROM generate_series(0, 2030) n, CAST(200 * 1.005::float8 ^ n AS bigint) near`)
-	finds("merge_after: 2d", map[Level][]string{OK: {"lane stripe got about 5,"}, Note: nil})
-	db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.outbox WHERE subject_kind = 'window'`)
-	finds("", map[Level][]string{
-		OK:   nil,
-		Note: nil,
-		Warn: {"set usage.merge_after to 2d, or give your busiest meters a longer every"},
+		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
+		Warn: {"set lanes.stripe.keep, or give your busiest meters a longer every"},
 	})
 
-	meter = "every: 1s, feature: chat"
-	lane = "lanes: {stripe: {stripe: {mapping: {version: v1, features: {chat: {meter: tokens}}}}}}\n"
-	finds("merge_after: 2d", map[Level][]string{OK: {"TiB. They aren't merged"}, Note: nil, Warn: {"set lanes.stripe.keep"}})
+	// 3.9 million items a day take 900 bytes for three days, and are packed for 33.
+	lane = "lanes: {stripe: {keep: 36d}}\n"
+	finds(map[Level][]string{OK: {"its items level off at about 22."}, Note: nil})
 
 	db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key <> '1'`)
-	meter = "every: 1s"
 	lane = "lanes: {stripe: {type: metronome, metronome: {token: secret, mode: test, url: 'http://127.0.0.1:9'}}}\n"
 	env = nil
-	finds("merge_after: 2d", map[Level][]string{
+	finds(map[Level][]string{
 		OK:   nil,
 		Note: {"2.6 million events a month. Metronome charges for each event: ask Metronome what they cost"},
 	})

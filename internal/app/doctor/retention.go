@@ -44,5 +44,4 @@ func (d *Doctor) retention(ctx context.Context) {
 		}
 	}
 	d.disk(ctx, rules)
-	d.merging(ctx, rules)
 }

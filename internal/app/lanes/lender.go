@@ -8,11 +8,6 @@ import (
 
 // Lender returns what lends a lane's allowance of requests, which db keeps.
 func Lender(c *config.Config, db machine.DB, lane string) allowance.Lender {
-	return Allowance(c, db, lane).Lender()
-}
-
-// Allowance returns a lane's allowance of requests, which db keeps.
-func Allowance(c *config.Config, db machine.DB, lane string) allowance.Allowance {
 	r := c.Reconcile
-	return allowance.Allowance{DB: db, Lane: lane, PerHour: r.RequestsPerHour, Total: r.Allowance, Daily: c.ConfirmsDaily(lane)}
+	return allowance.Allowance{DB: db, Lane: lane, PerHour: r.RequestsPerHour, Total: r.Allowance}.Lender()
 }

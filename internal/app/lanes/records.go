@@ -87,6 +87,5 @@ func Reconciling(c *config.Config, db reconcile.DB, lane string, records reconci
 	r := c.Reconcile.Config
 	r.DB, r.Exporter, r.Records, r.Owner, r.Logger = db, lane, records, c.Relay.Owner, log
 	r.Label, r.Local, r.PeriodEnds, r.Correct = c.Label(), store.Kind, periodEnds(db), count.Correct
-	r.Daily = c.ConfirmsDaily(lane)
 	return r
 }

@@ -63,8 +63,7 @@ func ReadInflows(ctx context.Context, db fetch.DB, rules []purge.Retention, earl
 
 // EarlyInflow is the items that a meter with an every of under a minute has recently made for a lane.
 type EarlyInflow struct {
-	Meter  string
-	Series float64 // how many had items in an average hour
+	Meter string
 	Inflow
 }
 
@@ -72,8 +71,7 @@ type EarlyInflow struct {
 // before a meter made early items.
 const earlyInflowSQL = `
 SELECT meter, destination ->> 'lane', sum(revision % 1000000), -- a failover adds a million
-       greatest(now() - min(coalesce(first_at, from_at)), '1 minute'),
-       count(*) / greatest(1, ceil(date_part('epoch', now() - date_trunc('hour', min(from_at), 'UTC')) / 3600))
+       greatest(now() - min(coalesce(first_at, from_at)), '1 minute')
   FROM weir.windows
  WHERE date_bin('1 hour', from_at, '2000-01-01 00:00:00+00')
        = ANY (ARRAY(SELECT date_bin('1 hour', now(), '2000-01-01Z') - n * interval '1 hour' FROM generate_series(0, 23) n))
@@ -85,7 +83,7 @@ SELECT meter, destination ->> 'lane', sum(revision % 1000000), -- a failover add
 func ReadEarlyInflows(ctx context.Context, db fetch.DB, meters []string) ([]EarlyInflow, error) {
 	rows := fetch.Rows(ctx, db, "estimate the rate of early items", earlyInflowSQL, meters)
 	return fetch.Fields(rows, func(in *EarlyInflow) []any {
-		return []any{&in.Meter, &in.Lane, &in.Items, &in.Within, &in.Series}
+		return []any{&in.Meter, &in.Lane, &in.Items, &in.Within}
 	})
 }
 

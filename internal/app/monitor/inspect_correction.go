@@ -80,9 +80,7 @@ func (in *Inspection) correctionForecast(ctx context.Context, lane string) (_ st
 // relaysForecast says when relays will have corrected the hours, and how to do it sooner.
 func (in *Inspection) relaysForecast(ctx context.Context, lane string, u uncorrected) (_ string, inTime bool, _ error) {
 	settings := in.Settings.Reconcile.Config
-	reads := allowance.Allowance{
-		DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance, Daily: in.Settings.ConfirmsDaily(lane),
-	}
+	reads := allowance.Allowance{DB: in.DB, Lane: lane, PerHour: settings.RequestsPerHour, Total: settings.Allowance}
 	perHour, err := reads.Pace(ctx)
 	if err != nil {
 		return "", false, err

@@ -38,7 +38,6 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 			set(usage, "customers_from", view, "who pays; a tenant without a customer is free")
 		}
 		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
-		set(usage, "merge_after", "36d", "then an hour's confirmed items become one, to save disk")
 	}
 	choices := Flags("unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced, "dropped", p.Dropped, "void", p.Void)
 	for pair := range slices.Chunk(choices, 2) {

@@ -36,9 +36,6 @@ type Allowance struct {
 	Lane    string
 	PerHour int // the fastest pace of the rounds
 	Total   int // 0: two fifths of the provider's allotment, and at least Floor
-
-	// Daily says that the rounds ask about each series once a day. Only the allowance limits their pace then.
-	Daily bool
 }
 
 // Floor returns how many requests any 30 days may have, whatever the provider's allotment.
@@ -51,9 +48,6 @@ const recentSQL = `jsonb_each_text(r.spent) AS s (day, requests)
 // spentSQL is how many requests those days had.
 const spentSQL = `(SELECT coalesce(sum(s.requests::bigint), 0)::bigint FROM ` + recentSQL + `)`
 
-// dailyMark ends the keys under which the requests of daily rounds are kept. Every release reads such a key as its date.
-const dailyMark = " 00:00"
-
 const spendSQL = `
 UPDATE weir.reconcilers r
    SET reads = greatest(0, r.reads - $3::integer),
@@ -61,7 +55,7 @@ UPDATE weir.reconcilers r
                   FROM (SELECT day, sum(requests) AS requests
                           FROM (SELECT s.day, s.requests::bigint FROM ` + recentSQL + `
                                  UNION ALL
-                                SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD') || $4::text, $2::bigint) days
+                                SELECT to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD'), $2::bigint) days
                          GROUP BY day) summed)
  WHERE r.exporter = $1`
 
@@ -70,11 +64,7 @@ func (a Allowance) Spend(ctx context.Context, requests, paced int) error {
 	if requests == 0 {
 		return nil
 	}
-	mark := ""
-	if a.Daily && paced == requests {
-		mark = dailyMark
-	}
-	_, err := a.DB.Exec(context.WithoutCancel(ctx), spendSQL, a.Lane, requests, paced, mark)
+	_, err := a.DB.Exec(context.WithoutCancel(ctx), spendSQL, a.Lane, requests, paced)
 	return fetch.Wrap("deduct requests", err)
 }
 
@@ -84,54 +74,34 @@ const limitSQL = `greatest($2::bigint, CASE WHEN $3 THEN r.allotment * 2 / 5 END
 // leftSQL is what is left above a reserve of $4 percent.
 const leftSQL = `greatest(0, ` + limitSQL + ` * (100 - $4::integer) / 100.0 - ` + spentSQL + `)`
 
-// usualPaceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the
+// paceSQL is how many requests an hour the rounds get: at most $5, and ever fewer until three fifths of the
 // allowance are spent. While invoices confirm the items, and no setting asks for more ($6), they take an eighth of the
 // allotment. All readers together then use less than half of even the least one.
-const usualPaceSQL = `least($5::float8,
+const paceSQL = `least($5::float8,
        greatest(0, ` + limitSQL + ` - ` + spentSQL + ` / 0.6) / 720,
        CASE WHEN $6 AND r.invoices_at > now() - interval '2 days' THEN greatest($2, r.allotment) / 8.0 / 720 END)`
 
-// othersSQL is what the other readers need in the 31 dates that count. In a first month, their median day tells that.
-const othersSQL = `(
-SELECT coalesce(greatest(sum(s.requests::bigint), 31 * percentile_disc(0.5) WITHIN GROUP (ORDER BY s.requests::bigint)), 0)
-  FROM ` + recentSQL + ` AND s.day NOT LIKE '%` + dailyMark + `')`
-
-// paceSQL is the usual pace, or more for daily rounds ($7): what the other readers leave of two thirds of the allowance.
-const paceSQL = `greatest(` + usualPaceSQL + `,
-       CASE WHEN $7 THEN (` + limitSQL + ` * 2 / 3.0 - ` + othersSQL + `) / (31 * 24) END)`
-
-// paceArgs returns the seven arguments of paceSQL and leftSQL, and more.
+// paceArgs returns the six arguments of paceSQL and leftSQL, and more.
 func (a Allowance) paceArgs(more ...any) []any {
 	samples := a.Total == 0 && a.PerHour == LeastPerHour
-	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, float64(a.PerHour), samples, a.Daily}, more...)
-}
-
-// Limit returns how many requests any 30 days may have.
-func (a Allowance) Limit(ctx context.Context) (int, error) {
-	const sql = `SELECT coalesce((SELECT ` + limitSQL + ` FROM weir.reconcilers r WHERE exporter = $1), $2)`
-	return fetch.Value[int](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0)
+	return append([]any{a.Lane, a.Floor(), a.Total == 0, afterRounds, float64(a.PerHour), samples}, more...)
 }
 
 // Pace returns how many requests an hour the rounds get now, or will get at first. It changes nothing.
 func (a Allowance) Pace(ctx context.Context) (perHour float64, err error) {
 	const sql = `
-SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $8::float8)`
-	first := float64(a.PerHour)
-	if a.Daily {
-		first = float64(a.Floor()) * 2 / 3 / (31 * 24)
-	}
-	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs(first)...)
+SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $5)`
+	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs()...)
 }
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
-// a full one. Daily rounds may save up a day's worth, to catch up after an outage. The first round gets at least $9.
+// a full one. The first round gets at least $8.
 const roundSQL = `
 UPDATE weir.reconcilers r
-   SET owner = $8,
+   SET owner = $7,
        passes = passes + 1,
-       reads = greatest(CASE WHEN passes = 0 THEN $9::float8 ELSE 0 END,
-                        least(greatest($5::float8, CASE WHEN $7 THEN 24 * ` + paceSQL + ` END),
-                              reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
+       reads = greatest(CASE WHEN passes = 0 THEN $8::float8 ELSE 0 END,
+                        least($5::float8, reads + ` + paceSQL + ` * extract(epoch FROM clock_timestamp() - reads_at) / 3600)),
        reads_at = clock_timestamp()
  WHERE exporter = $1
 RETURNING passes, floor(least(reads, ` + leftSQL + `, 1000000))::integer`

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/process"
 )
 
@@ -144,7 +142,7 @@ func (c *business) runPhase(ctx context.Context, p *Phase, hour time.Time, after
 		return err
 	}
 	return c.account(ctx, p, func() error {
-		if err := c.startRelay(ctx); err != nil {
+		if err := c.startRelay(); err != nil {
 			return err
 		}
 		return errors.Join(do(ctx, p), c.noteRelay(p), c.relay.Stop())
@@ -157,17 +155,7 @@ func (c *business) use(ctx context.Context, p *Phase) error {
 	return c.exec(ctx, requestsSQL, p.used.Add(-p.stride), p.used)
 }
 
-// mergeAfter is what weir init writes.
-const mergeAfter = 36 * 24 * time.Hour
-
-// startRelay leaves the relay one hour of items to merge, as a relay has that runs all the time. The older ones stay.
-func (c *business) startRelay(ctx context.Context) error {
-	passed := c.clock.Now().Sub(founded) - mergeAfter - time.Hour
-	id := int(float64(c.items) * passed.Hours() / historyEnd.Sub(founded).Hours())
-	place := map[string]any{"rule": purge.Retention{Lane: "stripe", Keep: mergeAfter}, "first": id, "second": id, "round": id}
-	if err := audit.Remember(ctx, c.pool, "merge/stripe", place); err != nil {
-		return err
-	}
+func (c *business) startRelay() error {
 	relay, err := process.Start(process.Options{
 		Program: c.options.Program, Config: c.path("weir.yaml"), Home: c.dir, Listen: c.listen, Log: c.options.Log,
 	})
@@ -275,7 +263,7 @@ SELECT EXISTS (SELECT FROM weir.invoice_lines), EXISTS (SELECT FROM weir.reconci
 			return c.done(ctx, p)
 		}
 		p.Kills++
-		err = errors.Join(c.noteRelay(p), c.relay.Kill(), c.exec(ctx, endTurnsSQL), c.startRelay(ctx))
+		err = errors.Join(c.noteRelay(p), c.relay.Kill(), c.exec(ctx, endTurnsSQL), c.startRelay())
 		started = time.Now()
 		return false, err
 	})
@@ -322,7 +310,7 @@ func (c *business) probe(ctx context.Context, p *Phase, do func() error) error {
 
 // rest measures the remainder of the ordinary hour: the latency of items, and then a minute in which nothing happens.
 func (c *business) rest(ctx context.Context, s *CompanySize, quick bool) (err error) {
-	if err := c.startRelay(ctx); err != nil {
+	if err := c.startRelay(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.relay.Stop()) }()
@@ -359,7 +347,7 @@ func (c *business) status(ctx context.Context, pages *int64) error {
 
 const outcomeSQL = `
 SELECT count(*) FILTER (WHERE status = 'equal' OR lacks = carried AND carries = 1), count(*) FILTER (WHERE carries > 0),
-       (SELECT count(*) FROM weir.deliveries WHERE accepted_at < {renewal} AND confirmed_at IS NULL),
+       (SELECT count(*) FROM weir.items WHERE accepted_at < {renewal} AND state = 'accepted'),
        (SELECT count(*) FROM weir.drifts)
   FROM weir.invoice_lines
  WHERE period_end = {renewal}`
@@ -368,26 +356,17 @@ func (c *business) readOutcome(ctx context.Context, s *CompanySize) error {
 	return c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
 }
 
-// mergedSQL returns the bytes that a merged hour takes besides its one item. The other eleven leave gaps in the indexes
-// that are ordered by time, which no later item fills. It fails if the relays have merged nothing.
-const mergedSQL = `
-SELECT (SELECT (pg_relation_size('weir.merged_items') + pg_indexes_size('weir.merged_items')) / count(*)::float8
-          FROM weir.merged_items) + 11 * sum(pg_relation_size('weir.' || name)) / (SELECT max(id) FROM weir.outbox)
-  FROM unnest('{outbox_pkey,outbox_customer_idx,outbox_window_idx,deliveries_pkey}'::text[]) name`
-
 // conclude reads how the month has ended, and measures what needs no relay.
 func (c *business) conclude(ctx context.Context, s *CompanySize) error {
 	const soFar = `SELECT * FROM weir.usage_so_far('1', 'images')`
-	var errs [6]error
+	var errs [5]error
 	errs[0] = c.readOutcome(ctx, s)
 	s.PlainScan, errs[1] = c.statementCPU(ctx, `SELECT count(stripe_customer_id) FROM public.accounts`)
 	s.SoFar[0], errs[2] = c.statementCPU(ctx, soFar)
 	errs[3] = c.exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) SELECT 2 + n % 1000, 'images' FROM generate_series(1, 100000) n`)
 	s.SoFar[1], errs[4] = c.statementCPU(ctx, soFar)
-	errs[5] = c.pool.QueryRow(ctx, mergedSQL).Scan(&s.MergedHour)
-	s.MergedHour += s.Bytes.Item
-	const year = 365 * 24 * time.Hour
-	series := mergeAfter.Hours()*12*s.Bytes.Item + (year-mergeAfter).Hours()*s.MergedHour + year.Hours()*s.Bytes.Window
+	const young, year = 3 * 24, 365 * 24 // hours
+	series := 12*(young*s.Bytes.Item+(year-young)*s.PackedItem) + year*s.Bytes.Window
 	s.YearsDisk = 1000 * float64(len(companyMeters)) * series
 	return errors.Join(errs[:]...)
 }

@@ -29,7 +29,7 @@ type CompanySize struct {
 	StatusPages [2]int64   `json:"status_pages"`             // with a month of lines, and with a year
 	PlainScan   float64    `json:"plain_scan_cpu_seconds"`   // of the accounts
 	SoFar       [2]float64 `json:"usage_so_far_cpu_seconds"` // alone, and beside 100,000 uncounted rows of others
-	MergedHour  float64    `json:"merged_hour_bytes"`
+	PackedItem  float64    `json:"packed_item_bytes"`
 	YearsDisk   float64    `json:"years_disk_bytes"`
 }
 

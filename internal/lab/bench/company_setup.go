@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/lab/localhttp"
@@ -44,7 +45,6 @@ type business struct {
 	*rig
 	payers int
 	busy   int  // of them
-	items  int  // of the history
 	young  bool // see CompanyOptions
 	clock  *stage.Clock
 	stripe stage.Stripe
@@ -283,6 +283,11 @@ INSERT INTO weir.payers (tenant_key, exporter, noted_at, since, listed, customer
 SELECT id, 'stripe', {founded}, '-infinity', true, stripe_customer_id FROM public.accounts;
 UPDATE weir.home SET seen_at = now()`
 
+const packedItemSQL = `
+SELECT (pg_total_relation_size('weir.packs') + pg_total_relation_size('weir.packed_ids')
+        + pg_total_relation_size('weir.packed_identities')) / sum(items)::float8
+  FROM weir.packs`
+
 // addPast fills the database, and tells Stripe the same usage in one event for each hour.
 func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	db, err := c.connect(ctx, map[string]string{"statement_timeout": "0"})
@@ -296,11 +301,20 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	if err := db.QueryRow(ctx, `SELECT max(id) FROM weir.outbox`).Scan(&into.Items); err != nil {
 		return err
 	}
-	c.items = into.Items
 	if into.Bytes, err = readBytes(ctx, db, into.Items); err != nil {
 		return err
 	}
 	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
+		return err
+	}
+	c.step("packing")
+	if _, err := retention.Pack(ctx, c.pool, "stripe"); err != nil {
+		return err
+	}
+	if err := c.exec(ctx, `VACUUM (ANALYZE)`); err != nil {
+		return err
+	}
+	if err := db.QueryRow(ctx, packedItemSQL).Scan(&into.PackedItem); err != nil {
 		return err
 	}
 	c.step("telling the sandbox")

@@ -37,7 +37,7 @@ func TestReleases(t *testing.T) {
 				t.Run("init", func(t *testing.T) { keepsWhatInitSetUp(t, old, now) })
 			}
 			if i > slices.Index(commits, eighth) {
-				t.Run("merging", func(t *testing.T) { mergesWhatWasSent(t, old, now) })
+				t.Run("packing", func(t *testing.T) { packsWhatWasSent(t, old, now) })
 			}
 			t.Run("data", func(t *testing.T) {
 				s := newSite(t, old, commit)

@@ -20,6 +20,9 @@ type difference struct {
 	why      string
 }
 
+// withoutRoutes lists the releases up to LastWithoutRoutes.
+var withoutRoutes = commits[:slices.Index(commits, LastWithoutRoutes)+1]
+
 // intended lists them. Users must hear of each: add it to the changelog.
 var intended = []difference{
 	{
@@ -56,6 +59,12 @@ var intended = []difference{
 		was:      "168h",
 		now:      "23h",
 		why:      "A wrong result is corrected: a receiver that bills, and forgets identifiers after a day, billed a late repeat again.",
+	},
+	{
+		releases: commits[slices.Index(commits, FirstWithTables):],
+		setting:  `usage\.merge_after`,
+		was:      "0s",
+		why:      "The setting is gone: relays pack all finished items of lanes that bill.",
 	},
 	{
 		releases: withoutRoutes,

@@ -75,7 +75,6 @@ type Config struct {
 	Interval time.Duration `yaml:"interval"`
 	// Maximum number of requests an hour for hourly sums. One request covers 100 hours of a
 	// customer on a meter; Metronome needs two or three for that. They count towards read_allowance, and slow down as that runs low.
-	// If you leave it out and usage.merge_after is under 36 days, weir makes as many as it needs to ask about each customer and meter once a day.
 	RequestsPerHour int `yaml:"requests_per_hour"`
 	// Maximum number of requests to the provider in any 30 days, for each lane. Billing periods come first, then
 	// invoices, then sums. With 0, weir estimates it. At Stripe it takes 200 for each paid invoice of the last month,
@@ -96,9 +95,6 @@ type Config struct {
 	Correct Correct
 	// OnlyInDoubt has rounds compare only the hours of a failover, and those with items that it has left in doubt.
 	OnlyInDoubt bool
-	// Daily has rounds ask about each series with waiting items once a day, even if that takes more than RequestsPerHour.
-	// If the allowance doesn't suffice, the series with the most items come first.
-	Daily bool
 	// Metrics defaults to none.
 	Metrics *Metrics
 	// Logger defaults to slog.Default().
@@ -156,7 +152,7 @@ func (c Config) ofLane() lane.Config {
 		DB: c.DB, Databases: c.Databases, Label: c.Label, Local: c.Local, Exporter: c.Exporter, Records: c.Records,
 		Owner: c.Owner, PeriodEnds: c.PeriodEnds, Correct: c.Correct, Logger: c.Logger,
 		Grace: c.Grace, Interval: c.Interval, Keep: c.Keep,
-		RequestsPerHour: c.RequestsPerHour, Allowance: c.Allowance, MaxItems: c.MaxItems, Daily: c.Daily,
+		RequestsPerHour: c.RequestsPerHour, Allowance: c.Allowance, MaxItems: c.MaxItems,
 	}
 }
 

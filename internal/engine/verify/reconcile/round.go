@@ -190,10 +190,6 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
 func (r *Reconciler) round(ctx context.Context) error {
-	usual, err := rounds.UsualRequests(ctx, r.lane)
-	if err != nil {
-		return err
-	}
 	number, budget, err := r.lane.Allowance().Round(ctx, r.config.Owner, r.config.Interval)
 	if err != nil {
 		return err
@@ -202,13 +198,8 @@ func (r *Reconciler) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := &rounds.Round{Run: all, Repairs: r.repairs, Relisted: r.relisted, Number: number, Budget: budget, Usual: usual}
-	// A daily round may have thousands of requests, and the items of so many series wouldn't fit into memory.
-	forLost := p.Half()
-	if r.config.Daily {
-		forLost = min(forLost, r.config.RequestsPerHour)
-	}
-	lost, err := r.repairs.CompareLost(ctx, all, forLost)
+	p := &rounds.Round{Run: all, Repairs: r.repairs, Relisted: r.relisted, Number: number, Budget: budget}
+	lost, err := r.repairs.CompareLost(ctx, all, p.Half())
 	p.Budget = max(budget-lost, 0)
 	return errors.Join(err, r.compareItems(ctx, p), customers.SettleDeleted(ctx, all), customers.SettleUnknown(ctx, all, &r.lookups))
 }
@@ -227,9 +218,8 @@ func (r *Reconciler) compareItems(ctx context.Context, p *rounds.Round) error {
 		return p.CompareWaiting(ctx)
 	}
 	// Half of the budget is for the sums.
-	made, polling := r.config.Poll(ctx, p.AtUsualPace().Half())
+	made, polling := r.config.Poll(ctx, p.Half())
 	p.Budget -= made
-	p.Usual -= made
 	return errors.Join(polling, p.Spend(ctx, made), p.CompareWaiting(ctx))
 }
 

@@ -6,7 +6,6 @@
 //	go run ./internal/lab/torture/cmd -invoices -part recovery -seeds 40
 //	go run ./internal/lab/torture/cmd -invoices -metronome -seeds 300
 //	go run ./internal/lab/torture/cmd -year -days 60 -seeds 40
-//	go run ./internal/lab/torture/cmd -year -days 21 -merge compare -seeds 4
 //	go run ./internal/lab/torture/cmd -shards -databases 20 -servers 4 -seeds 5
 package main
 
@@ -31,7 +30,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/torture"
 	"github.com/weir-relay/weir/internal/lab/torture/invoices"
 	"github.com/weir-relay/weir/internal/lab/torture/shards"
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/lab/torture/year"
 )
 
@@ -47,8 +45,7 @@ func main() {
 	relays := flag.Int("relays", 0, "how many relays; 0: as the seed has it")
 	simulate := flag.Bool("invoices", false, "run seeds of the invoice simulation instead; -strikes and -relays don't apply")
 	metronome := flag.Bool("metronome", false, "with -invoices or -year, bill through Metronome instead of Stripe")
-	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, make no slips, and merge nothing; with -shards, always set the pace")
-	merge := flag.String("merge", "drawn", "with -invoices or -year, usage.merge_after: drawn, never, or compare to play both")
+	plain := flag.Bool("plain", false, "with -invoices or -year, draw no floats, rows dated ahead or hasty changes, and make no slips; with -shards, always set the pace")
 	part := flag.String("part", "", "with -invoices, the only part of each seed: periods or recovery; empty: both")
 	yearly := flag.Bool("year", false, "run seeds of the simulated year instead; -strikes and -relays don't apply")
 	var story year.Story
@@ -63,11 +60,6 @@ func main() {
 	servers := flag.Int("servers", 2, "with -shards, how many servers they lie on")
 	atOnce := flag.Int("at-once", 0, "how many seeds run at the same time; 0: as suits their kind")
 	flag.Parse()
-	merging := stage.Merging(*merge)
-	if !slices.Contains([]stage.Merging{stage.MergeAsDrawn, stage.MergeNever, stage.MergeAndCompare}, merging) {
-		fmt.Fprintf(os.Stderr, "torture: -merge is %q: use drawn, never or compare\n", merging)
-		os.Exit(2)
-	}
 	if !slices.Contains([]string{"", periods, recovery}, *part) {
 		fmt.Fprintf(os.Stderr, "torture: -part is %q: use periods or recovery\n", *part)
 		os.Exit(2)
@@ -81,7 +73,7 @@ func main() {
 	}
 	k := faults
 	if *simulate {
-		o := invoices.Options{Plain: *plain, Merging: merging}
+		o := invoices.Options{Plain: *plain}
 		if *metronome {
 			o.Provider = invoices.Metronome
 		}
@@ -89,7 +81,6 @@ func main() {
 	} else if *yearly {
 		story.Metronome = *metronome
 		story.Plain = *plain
-		story.Merging = merging
 		story.Mistake = year.Mistake(*mistake)
 		story.Slips = parseSlips(*slips)
 		k = business(story, *slips)
@@ -165,10 +156,10 @@ const (
 // simulation returns the kind that checks invoices. A seed starts weir dozens of times, which the race detector would slow down.
 // It also waits for weir's pauses between reads.
 func simulation(s invoices.Options, part string) kind {
-	flags := fmt.Sprintf(" -invoices -metronome=%t -plain=%t -merge %s -part=%s", s.Provider == invoices.Metronome, s.Plain, s.Merging, part)
+	flags := fmt.Sprintf(" -invoices -metronome=%t -plain=%t -part=%s", s.Provider == invoices.Metronome, s.Plain, part)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: func(ctx context.Context, o torture.Options) (arena, error) {
 		a, err := invoices.Open(ctx, invoices.Options{
-			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Merging: s.Merging, Dir: o.Dir, Keep: o.Keep,
+			Program: o.Program, Provider: s.Provider, Plain: s.Plain, Dir: o.Dir, Keep: o.Keep,
 		})
 		if err != nil {
 			return arena{}, err
@@ -217,8 +208,8 @@ func business(s year.Story, slips string) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -slips=%s -plain=%t -merge %s",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, slips, s.Plain, s.Merging)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -slips=%s -plain=%t",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, slips, s.Plain)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

@@ -12,10 +12,8 @@ type Options struct {
 	Program string
 	// Provider defaults to Stripe.
 	Provider Provider
-	// Plain leaves out the busy hour, and merges nothing.
+	// Plain leaves out the busy hour.
 	Plain bool
-	// Merging defaults to stage.MergeAsDrawn.
-	Merging stage.Merging
 	// Dir gets a file for each seed that fails.
 	Dir string
 	// Keep keeps the files of seeds that pass.

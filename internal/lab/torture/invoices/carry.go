@@ -14,7 +14,7 @@ import (
 
 const carriesSQL = `
 SELECT tenant_key, payload ->> 'customer', payload ->> 'meter', ((payload ->> 'value')::numeric * 100)::bigint, to_timestamp((payload ->> 'timestamp')::bigint)
-  FROM weir.outbox
+  FROM weir.items
  WHERE subject_kind = 'carry'`
 
 const carriedSQL = `SELECT invoice, customer, meter, period_end, (carried * 100)::bigint FROM weir.invoice_lines WHERE carried <> 0`

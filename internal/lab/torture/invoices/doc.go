@@ -37,14 +37,13 @@
 //     a step that no run does. Periods in which weir had to count without knowing their bounds aren't judged.
 //
 // Unless Options.Plain is set, a seed also has a busy hour, with floats, rows that are dated ahead, and windows with several
-// items. Most seeds merge those after two days or more, and late rows and corrections follow. At Stripe, one tenant cancels
+// items. Relays pack those after two days, and late rows and corrections follow. At Stripe, one tenant cancels
 // and one changes a price, seconds after Stripe can have counted their flush. One such seed in four sets
 // reconcile.requests_per_hour for one run. All others confirm at the default pace.
 //
 //   - Such a line lacks at most its last minute, and no flush outlasts a healthy run.
 //   - No sum is dated after it was made. The last digits of a float get no item of their own before a flush or their window's end.
-//   - With stage.MergeAndCompare, each line has the same cents as without merging, and no more waits for a person. Runs with a
-//     fault are then left out, and so are time-weighted lines without an exact value: neither is the same twice.
+//   - A seed of several days has packed items.
 //
 // weir's report isn't checked for an invoice item without a price, nor for a line that shows a longer period than its
 // price had: neither tells which usage it bills. Trials are free, and aren't judged. A line is blurred if weir had to

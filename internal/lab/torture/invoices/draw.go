@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
@@ -15,21 +14,8 @@ func draw(seed uint64, o Options) *plan {
 	p := drawPlain(seed, cmp.Or(o.Provider, Stripe))
 	if !o.Plain {
 		p.drawBusyHour(dice{rand.New(rand.NewPCG(seed, 4))})
-		p.mergeAfter = o.Merging.After(seed)
-	}
-	if o.Merging == stage.MergeAndCompare {
-		p.dropFaultyRuns()
 	}
 	return p
-}
-
-// dropFaultyRuns makes a seed's invoices repeatable: which items a fault hits depends on how requests interleave.
-func (p *plan) dropFaultyRuns() {
-	for i, r := range p.runs {
-		if r.fault != healthy {
-			p.runs[i].fault = absent
-		}
-	}
 }
 
 // drawPlain returns the plan of a seed without its busy hour.

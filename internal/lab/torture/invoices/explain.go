@@ -9,9 +9,9 @@ import (
 )
 
 const explainSQL = `
-SELECT format('item %s %s, enqueued %s, %s %s %s, after %s', o.subject_ref, o.payload, o.inserted_at, d.state, d.accepted_at, d.last_error,
+SELECT format('item %s %s, enqueued %s, %s %s %s, after %s', o.subject_ref, o.payload, o.inserted_at, o.state, o.accepted_at, o.last_error,
               ARRAY(SELECT concat_ws(' ', a.at, a.code, a.detail) FROM weir.attempts a WHERE a.item_id = o.id AND a.outcome <> 'accepted' ORDER BY a.at))
-  FROM weir.outbox o JOIN weir.deliveries d USING (id)
+  FROM weir.items o
  WHERE o.tenant_key = $1 AND o.payload ->> 'meter' = $2
  UNION ALL
 SELECT format('window %s to %s %s: total %s, emitted %s, held %s, due %s', from_at, to_at, dimensions, total, emitted, held, next_at)

@@ -13,7 +13,7 @@ import (
 const newItemsSQL = `
 SELECT tenant_key, subject_ref, (payload ->> 'value')::float8, inserted_at, (payload ->> 'timestamp')::timestamptz,
        split_part(subject_ref, '/', 4)::timestamptz
-  FROM weir.outbox
+  FROM weir.items
  WHERE subject_kind = 'window' AND payload ->> 'meter' IN ('sum', 'count') AND inserted_at >= $1`
 
 // item is a row of newItemsSQL.

@@ -27,10 +27,11 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	if err := w.db.QueryRow(ctx, waitingSQL).Scan(&waiting); err != nil {
 		return result, err
 	}
-	result.Outcome = stage.Outcome{Cents: map[string]int64{}, Calls: len(said.late) + waiting}
-	result.Merges = w.merges
+	result.Calls = len(said.late) + waiting
+	var unpacked error
+	result.Packed, unpacked = stage.CountPacked(ctx, w.db)
 	result.Totals = w.totals
-	wrong := slices.Concat(w.wrong, w.judgeThresholds(&result))
+	wrong := slices.Concat(w.wrong, w.judgeThresholds(&result), []error{unpacked})
 	balances := map[[2]string]quantity{} // by customer and meter
 	var before outcome
 	lines := w.lines()
@@ -185,9 +186,6 @@ func (r *Result) count(p *plan, o outcome) {
 		r.Hasty++
 	}
 	least, most := p.bounds(o.line)
-	if o.meter.name != weighted || least == most && !o.blurred { // else it bills up to the very moment of a run
-		r.Outcome.Cents[o.line.String()] = int64(o.billed.quantity)
-	}
 	if o.blurred {
 		r.Blurred++
 	} else if o.owed != 0 && least == o.owed && most == o.owed {
@@ -231,16 +229,15 @@ type Result struct {
 	Totals      int // results of weir.usage_so_far that were compared
 	Hasty       int // lines that end seconds after a flush
 	Overcharged int // cents that customers pay too much for a meter, before any refund
-
-	Merges  stage.Merges
-	Outcome stage.Outcome
+	Calls       int // differences and items that have needed a person
+	Packed      int // items
 }
 
 func (r Result) String() string {
 	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far; "+
-		"%d lines after a flush, %d cents overcharged, %d calls for a person; %v",
+		"%d lines after a flush, %d cents overcharged, %d calls for a person; %d items packed",
 		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals,
-		r.Hasty, r.Overcharged, r.Outcome.Calls, r.Merges)
+		r.Hasty, r.Overcharged, r.Calls, r.Packed)
 }
 
 // billedTwice returns what was carried from the invoice that a line's has replaced, and is neither taken back nor listed. Relays

@@ -114,7 +114,7 @@ lanes:
 	if p.limits != nil { // its horizon outlasts the time between two runs
 		fmt.Fprintf(&text, "  hooks: {type: webhook, horizon: 2400h, webhook: {url: %q, networks: [127.0.0.1/32], secret: %s}}\n", hooks, secret)
 	}
-	fmt.Fprintf(&text, "usage:\n  merge_after: %v\n  meters:\n", p.mergeAfter)
+	text.WriteString("usage:\n  meters:\n")
 	for _, m := range p.meters {
 		s, dimensions := m.before, ""
 		if !m.changed.IsZero() && !at.Before(m.changed) {

@@ -168,8 +168,8 @@ func TestMonth(t *testing.T) {
 
 	lines := m.number(`SELECT count(*) FROM weir.invoice_lines WHERE status = 'equal' AND compared_at < $1`,
 		finalized.Add(2*time.Hour))
-	items := m.number(`SELECT count(*) FROM weir.deliveries`)
-	confirmed := m.number(`SELECT count(*) FROM weir.deliveries WHERE state = 'confirmed'`)
+	items := m.number(`SELECT count(*) FROM weir.items`)
+	confirmed := m.number(`SELECT count(*) FROM weir.items WHERE state = 'confirmed'`)
 	t.Logf("%d lines are equal in time, %d of %d items are confirmed, and %d requests are spent", lines, confirmed, items,
 		m.number(`SELECT sum(value::int) FROM weir.reconcilers, jsonb_each_text(spent)`))
 	if lines != 3**monthCustomers || items < lines || 100*confirmed < 99*items {

@@ -29,7 +29,6 @@ type plan struct {
 	edges      edges
 	learnEvery time.Duration // reconcile.interval
 	sumsGrace  time.Duration // reconcile.grace
-	mergeAfter time.Duration // usage.merge_after
 	confirmsAt time.Time     // the run that may ask for the sums of all series; zero if there is none
 	runs       []run
 	meters     []*meter

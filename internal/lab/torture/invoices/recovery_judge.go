@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // RecoveryResult says what has become of the second part of a seed.
@@ -19,12 +21,13 @@ type RecoveryResult struct {
 	Overcharged  int // cents, before any refund
 	Undercharged int // cents
 	Calls        int // items, hours and invoice lines that wait for a person
+	Packed       int // items
 }
 
 func (r RecoveryResult) String() string {
 	return fmt.Sprintf("%s: %d lines, %d that had to be equal, %d moved by floats, "+
-		"%d cents undercharged, %d cents overcharged, %d calls for a person",
-		r.Story, r.Lines, r.Strict, r.Moved, r.Undercharged, r.Overcharged, r.Calls)
+		"%d cents undercharged, %d cents overcharged, %d calls for a person, %d items packed",
+		r.Story, r.Lines, r.Strict, r.Moved, r.Undercharged, r.Overcharged, r.Calls, r.Packed)
 }
 
 // cents returns the least and the most that a line may charge for rows. They differ only next to half a cent, where the
@@ -122,7 +125,8 @@ func (w *recoveryWorld) judge(ctx context.Context) (result RecoveryResult, err e
 		w.note("%s", found)
 		w.explainAccount(ctx, a)
 	}
-	return result, errors.Join(wrong...)
+	result.Packed, err = stage.CountPacked(ctx, w.db)
+	return result, errors.Join(append(wrong, err)...)
 }
 
 func (r *RecoveryResult) count(a *account, l recoveryLine, billed quantity, calls int) {

@@ -66,7 +66,6 @@ func drawRecovery(seed uint64, o Options) *recovery {
 		edges:      noEdges,
 		learnEvery: 15 * time.Minute,
 		sumsGrace:  15 * time.Minute,
-		mergeAfter: o.Merging.After(seed),
 	}
 	fast := settings{window: time.Hour, every: 30 * time.Second, grace: 2 * time.Minute, byRegion: d.oneIn(3)}
 	p.meters = []*meter{{name: sum, before: fast}}

@@ -9,17 +9,12 @@ import (
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // Run plays a seed, and judges its invoices.
 func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 	w := a.newWorld(draw(seed, a.options))
 	result, err := w.play(ctx)
-	if err == nil && a.options.Merging == stage.MergeAndCompare {
-		err = w.compareUnmerged(ctx, result)
-	}
 	return result, w.keepJournal("invoices", result, err)
 }
 
@@ -44,18 +39,6 @@ func (a *Arena) newWorld(p *plan) *world {
 	}
 }
 
-// compareUnmerged plays the seed again without merging.
-func (w *world) compareUnmerged(ctx context.Context, merged Result) error {
-	twin := w.arena.newWorld(draw(w.seed, w.arena.options))
-	twin.mergeAfter = 0
-	unmerged, err := twin.play(ctx)
-	w.note("the same without merging\n%s", &twin.journal)
-	if err != nil {
-		return fmt.Errorf("without merging: %w", err)
-	}
-	return merged.Outcome.Compare(unmerged.Outcome)
-}
-
 func (w *world) play(ctx context.Context) (result Result, err error) {
 	if err := w.open(ctx); err != nil {
 		return result, err
@@ -70,7 +53,6 @@ func (w *world) play(ctx context.Context) (result Result, err error) {
 // open gives the world an unused database, a sandbox and a receiver. If it succeeds, call close in the end.
 func (w *world) open(ctx context.Context) (err error) {
 	a := w.arena
-	w.merges.After = w.mergeAfter
 	if err := a.Reset(ctx, w.moments[0]); err != nil {
 		return err
 	}

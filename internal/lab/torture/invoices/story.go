@@ -51,23 +51,12 @@ func (w *world) story() (steps []step) {
 			if err := w.checkItems(ctx, r); err != nil {
 				return err
 			}
-			if err := w.merges.Count(ctx, w.db, w.isOpen); err != nil {
-				return err
-			}
 			return w.checkSoFar(ctx, r, true)
 		}})
 		before = r.at
 	}
 	slices.SortStableFunc(steps, func(a, b step) int { return a.at.Compare(b.at) })
 	return slices.DeleteFunc(steps, func(s step) bool { return s.at.After(before) })
-}
-
-// isOpen reports whether the line of a tenant's usage goes on.
-func (w *world) isOpen(key, name string, at time.Time) bool {
-	t := w.tenants[slices.IndexFunc(w.tenants, func(t *tenant) bool { return t.key == key })]
-	m := w.meters[slices.IndexFunc(w.meters, func(m *meter) bool { return m.name == name })]
-	_, _, end := t.part(m, at)
-	return end.After(w.arena.Clock.Now())
 }
 
 // record inserts the rows that producers have recorded since the run before.

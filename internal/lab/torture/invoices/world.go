@@ -36,7 +36,6 @@ type world struct {
 	bills    map[string][]bill // by invoice, from weir explain
 	flushed  []string          // tenants, since the last healthy run
 	wrong    []error           // found on the way
-	merges   stage.Merges
 }
 
 func (w *world) note(format string, args ...any) {

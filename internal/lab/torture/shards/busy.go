@@ -84,6 +84,6 @@ func (w *world) countBusiestHour(ctx context.Context) error {
 	return w.pools[w.failover.server].QueryRow(ctx, `
 SELECT coalesce(max(items), 0)
   FROM (SELECT count(*) AS items
-          FROM weir.outbox
+          FROM weir.items
          GROUP BY payload -> 'customer', payload -> 'meter', left(payload ->> 'timestamp', 13)) hours`).Scan(&w.result.Busiest)
 }

@@ -6,8 +6,8 @@ import (
 )
 
 const explainSQL = `
-(SELECT format('%s %s item %s %s %s, enqueued %s, %s %s %s', o.tenant_key, o.payload ->> 'meter', o.id, o.subject_ref, o.payload, o.inserted_at, d.state, d.accepted_at, d.last_error)
-   FROM weir.outbox o JOIN weir.deliveries d USING (id) ORDER BY o.id)
+(SELECT format('%s %s item %s %s %s, enqueued %s, %s %s %s', o.tenant_key, o.payload ->> 'meter', o.id, o.subject_ref, o.payload, o.inserted_at, o.state, o.accepted_at, o.last_error)
+   FROM weir.items o ORDER BY o.id)
  UNION ALL
 SELECT format('%s %s window %s', tenant_key, meter, jsonb_strip_nulls(to_jsonb(w) - '{tenant_key,meter}'::text[])) FROM weir.windows w
  UNION ALL

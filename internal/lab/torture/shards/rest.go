@@ -43,9 +43,9 @@ SELECT 'no relay streams'
  WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND active)`
 
 	unconfirmedSQL = `
-SELECT format('item %s of %s is %s: %s', o.subject_ref, o.tenant_key, d.state, o.payload)
-  FROM weir.outbox o JOIN weir.deliveries d USING (id)
- WHERE d.state <> 'confirmed'`
+SELECT format('item %s of %s is %s: %s', o.subject_ref, o.tenant_key, o.state, o.payload)
+  FROM weir.items o
+ WHERE o.state <> 'confirmed'`
 )
 
 // lacks returns an error with the first rows of a query, if it has any.

@@ -9,7 +9,7 @@ import (
 func SetsPace(seed uint64) bool { return rand.New(rand.NewPCG(seed, 106)).IntN(4) == 0 }
 
 // DayInOneRound returns the reconcile.requests_per_hour with which one round asks for as many sums as a running relay does
-// in a day by default. Only confirmed items are merged, and weir run --once has a single round.
+// in a day by default. weir run --once has a single round.
 func DayInOneRound(interval time.Duration) int {
 	const usualPerHour = 12
 	return usualPerHour * int(24*time.Hour/interval)

@@ -51,9 +51,6 @@ func (a *Arena) Run(ctx context.Context, seed uint64, s Story) (Result, error) {
 	w := a.newWorld(seed, s)
 	err := w.play(ctx)
 	err = errors.Join(append(w.findings, err)...)
-	if err == nil && s.Merging == stage.MergeAndCompare {
-		err = w.compareUnmerged(ctx, a.newWorld(seed, s))
-	}
 	path := filepath.Join(a.options.Dir, fmt.Sprintf("year-%s-%d%s.txt", w.lane(), seed, s.Mistake))
 	if err != nil || a.options.Keep {
 		err = errors.Join(err, os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
@@ -75,27 +72,7 @@ func (a *Arena) newWorld(seed uint64, s Story) *world {
 	return w
 }
 
-// compareUnmerged plays another world of the same seed without merging.
-func (w *world) compareUnmerged(ctx context.Context, twin *world) error {
-	twin.mergeAfter = 0
-	err := twin.play(ctx)
-	w.note("the same without merging\n%s", &twin.journal)
-	if err := errors.Join(append(twin.findings, err)...); err != nil {
-		return fmt.Errorf("without merging: %w", err)
-	}
-	return w.result.Outcome.Compare(twin.result.Outcome)
-}
-
-// isOpen reports whether the line of a tenant's usage goes on.
-func (w *world) isOpen(tenant, meter string, at time.Time) bool {
-	open := func(l *line) bool { return l.has(at) && l.has(w.server.Clock.Now()) }
-	return slices.ContainsFunc(w.bills, func(b *bill) bool {
-		return b.meter.name == meter && slices.Contains(b.tenants, tenant) && slices.ContainsFunc(b.lines(), open)
-	})
-}
-
 func (w *world) play(ctx context.Context) (err error) {
-	w.result.Merges.After = w.mergeAfter
 	if err := w.server.Reset(ctx, w.start()); err != nil {
 		return err
 	}
@@ -179,9 +156,6 @@ func (w *world) steps(ctx context.Context) (all []step) {
 				}
 			}
 			w.once(ctx, r)
-			if err := w.result.Merges.Count(ctx, w.db, w.isOpen); err != nil {
-				return err
-			}
 			if r.doctor {
 				return w.doctor(ctx, r)
 			}

@@ -8,7 +8,7 @@
 // minute.
 //
 // Unless the story is plain, some sums are floats, some rows are dated ahead within their line, and some accounts are
-// flushed just before a change. Most seeds merge items after two days or more, and late rows and corrections follow.
+// flushed just before a change. Relays pack items after two days, and late rows and corrections follow.
 // One such seed in four sets reconcile.requests_per_hour. All others confirm at the default pace.
 //
 // Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
@@ -41,7 +41,7 @@
 //   - weir doctor fails only for a refund, if what no line can take exceeds that amount, and the limit or a bill's
 //     remainder, or if the seller has chosen to be asked. The stage's clock and autovacuum don't count.
 //   - No item waits for a person at the end.
-//   - With stage.MergeAndCompare, each line has the same cents as without merging, and a person is needed no more often.
+//   - Some items are packed.
 //   - With a Mistake, weir doctor passes until it is made, and names it within a day of the evidence.
 //
 // Metronome has no trials, pauses, payments or deletions here, and an upgrade replaces the contract. At Stripe, the

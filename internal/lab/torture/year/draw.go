@@ -60,7 +60,6 @@ func draw(seed uint64, s Story) *plan {
 	} else if !s.Plain {
 		p.drawBusy(dice{rand.New(rand.NewPCG(seed, 2))})
 		p.drawSlips(dice{rand.New(rand.NewPCG(seed, 3))})
-		p.mergeAfter = s.Merging.After(seed)
 		p.setsPace = stage.SetsPace(seed)
 	}
 	slices.SortFunc(p.runs, func(a, b run) int { return a.at.Compare(b.at) })

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 const (
@@ -22,7 +24,7 @@ SELECT customer, meter, period_start, period_end,
 SELECT count(*),
        count(*) FILTER (WHERE state = 'confirmed'),
        count(*) FILTER (WHERE state IN ('quarantined', 'rejected', 'uncertain') AND abandoned_at IS NULL)
-  FROM weir.deliveries`
+  FROM weir.items`
 )
 
 // record is what weir says about the units of a period that no invoice bills.
@@ -111,9 +113,8 @@ func (w *world) judge(ctx context.Context) error {
 	if err := w.db.QueryRow(ctx, itemsSQL).Scan(&w.result.Items, &w.result.Confirmed, &waiting); err != nil {
 		return err
 	}
-	w.result.Outcome.Cents = map[string]int64{}
-	for _, f := range finalized {
-		w.result.Outcome.Cents[fmt.Sprintf("%s of %s until %s", f.meter, f.customer, stamp(f.end))] += f.cents
+	if w.result.Packed, err = stage.CountPacked(ctx, w.db); err != nil {
+		w.find("items", "%v", err)
 	}
 	if waiting > 0 {
 		w.find("items", "%d items wait for a person", waiting)
@@ -144,8 +145,8 @@ func (w *world) judge(ctx context.Context) error {
 const evidenceSQL = `
 (SELECT concat_ws(' ', 'item', o.tenant_key, o.subject_kind, o.payload ->> 'value',
                   'dated', o.payload ->> 'timestamp',
-                  'accepted', d.accepted_at::timestamp(0), d.state)
-   FROM weir.outbox o JOIN weir.deliveries d USING (id)
+                  'accepted', o.accepted_at::timestamp(0), o.state)
+   FROM weir.items o
   WHERE o.payload ->> 'customer' IN ($1, $2) AND o.payload ->> 'meter' = $3
   ORDER BY o.id)
 UNION ALL

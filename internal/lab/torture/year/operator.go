@@ -114,7 +114,7 @@ func (w *world) endLevels(ctx context.Context, meter string) error {
 
 // answer counts a call for a person, who previews a command and confirms it.
 func (w *world) answer(ctx context.Context, call string, args ...string) error {
-	w.result.Outcome.Calls++
+	w.result.Needed++
 	w.result.Calls[call]++
 	args = append(args, "--database-url", stage.As(stage.OperatorRole, w.server.URL()))
 	var shown struct{ Token string }
@@ -127,7 +127,7 @@ func (w *world) answer(ctx context.Context, call string, args ...string) error {
 
 // sayRowsReplace is a person's answer to the question what the rows mean that were restored under new ids.
 func (w *world) sayRowsReplace(ctx context.Context) error {
-	w.result.Outcome.Calls++
+	w.result.Needed++
 	w.result.Calls["rows restored under new ids"]++
 	return w.deploy(ctx, func(s section) { s.at("usage", "tables", "requests")["reinserted"] = "replaces" })
 }
@@ -183,7 +183,7 @@ func (w *world) deploy(ctx context.Context, change func(section)) error {
 		return nil
 	}
 	w.note("weir refuses the settings: %v", err)
-	w.result.Outcome.Calls++
+	w.result.Needed++
 	w.result.Calls["refused settings"]++
 	return os.WriteFile(w.settingsFile(), before, 0o600)
 }

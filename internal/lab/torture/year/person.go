@@ -103,7 +103,7 @@ func (w *world) attend(ctx context.Context) (bool, error) {
 	for _, l := range all {
 		if !w.called[l.difference] {
 			w.called[l.difference] = true
-			w.result.Outcome.Calls++
+			w.result.Needed++
 			w.judgeCall(l.difference)
 		}
 		selection := []string{"--customer", l.Customer, "--meter", l.Meter, "--invoice", l.Invoice}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
@@ -22,12 +21,10 @@ type Story struct {
 	Accounts int
 	// Restless accounts all pay for levels, peaks and keys. They change prices and correct rows far more often.
 	Restless bool
-	// Plain leaves out flushes, floats, rows that are dated ahead, busy windows, merging and slips.
+	// Plain leaves out flushes, floats, rows that are dated ahead, busy windows and slips.
 	Plain bool
 	// Slips are the operator's slips, as far as they fit the seed. Nil: the seed draws them.
 	Slips []Slip
-	// Merging defaults to stage.MergeAsDrawn.
-	Merging stage.Merging
 	// Mistake is planted, unless it is empty. The seed ends when it is found. Such a story is plain.
 	Mistake Mistake
 }
@@ -101,8 +98,7 @@ type plan struct {
 	accounts []*account
 	slips    map[Slip]time.Time
 
-	mergeAfter time.Duration // usage.merge_after
-	setsPace   bool          // see world.once
+	setsPace bool // see world.once
 
 	planted, evident time.Time // of the mistake
 }

@@ -111,7 +111,6 @@ func (w *world) adapt(u usageSettings) (err error) {
 		delete(u.Others, "tables")
 	}
 	scalar := func(text string) yaml.Node { return yaml.Node{Kind: yaml.ScalarNode, Value: text} }
-	u.Others["merge_after"] = scalar(w.mergeAfter.String())
 	if w.hasPlainLane() {
 		u.Meters[plainMeter] = maps.Clone(u.Meters["bytes"])
 		u.Meters[plainMeter]["lane"] = scalar(plainLane)

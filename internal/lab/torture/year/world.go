@@ -24,8 +24,8 @@ type Result struct {
 	Evenings         int            // on which a person was needed
 	Calls            map[string]int // the differences that needed one, by reason
 	Items, Confirmed int
-	Merges           stage.Merges // of items besides those
-	Outcome          stage.Outcome
+	Packed           int
+	Needed           int // how often a person was
 	Runs, Checks     int // of weir run --once and weir doctor
 	RunCPU, CheckCPU time.Duration
 	PostgresCPU      time.Duration
@@ -38,10 +38,10 @@ func (r Result) String() string {
 		calls = append(calls, fmt.Sprint(r.Calls[why], " ", why))
 	}
 	return cmp.Or(r.Found, fmt.Sprintf("%d lines with usage, %d of %d cents paid, %d of %d units written off, "+
-		"%d of %d items confirmed; %v; %d cents overcharged, %d calls for a person on %d evenings (%s); "+
+		"%d of %d items confirmed, %d packed; %d cents overcharged, %d calls for a person on %d evenings (%s); "+
 		"CPU: %.1f s in %d runs, %.1f s in %d checks, %.1f s in Postgres",
-		r.Lines, r.Paid, r.Cents, r.WrittenOff, r.Owed, r.Confirmed, r.Items, r.Merges,
-		r.Overcharged, r.Outcome.Calls, r.Evenings, cmp.Or(strings.Join(calls, ", "), "no reason"),
+		r.Lines, r.Paid, r.Cents, r.WrittenOff, r.Owed, r.Confirmed, r.Items, r.Packed,
+		r.Overcharged, r.Needed, r.Evenings, cmp.Or(strings.Join(calls, ", "), "no reason"),
 		r.RunCPU.Seconds(), r.Runs, r.CheckCPU.Seconds(), r.Checks, r.PostgresCPU.Seconds()))
 }
 

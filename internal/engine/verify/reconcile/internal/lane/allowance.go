@@ -10,7 +10,7 @@ import (
 // Allowance returns the lane's allowance of requests, which the first database keeps.
 func (l *Lane) Allowance() allowance.Allowance {
 	c := &l.Config
-	return allowance.Allowance{DB: l.Keeper(), Lane: c.Exporter, PerHour: c.RequestsPerHour, Total: c.Allowance, Daily: c.Daily}
+	return allowance.Allowance{DB: l.Keeper(), Lane: c.Exporter, PerHour: c.RequestsPerHour, Total: c.Allowance}
 }
 
 // Spend deducts the requests of a round from the allowance, and from the rounds' pace.

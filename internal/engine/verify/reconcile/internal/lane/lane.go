@@ -35,7 +35,6 @@ type Config struct {
 
 	Grace, Interval, Keep                time.Duration
 	RequestsPerHour, Allowance, MaxItems int
-	Daily                                bool
 }
 
 // Counters are the lane's metrics that the jobs add to.

@@ -64,11 +64,7 @@ func (u *unlisted) add(e *ledger.Entry) {
 
 // full reports whether it is time to write the entries. An item takes only its id here, and a bucket 400 bytes.
 func (u *unlisted) full(c *lane.Config) bool {
-	mostBuckets := listedAtOnce
-	if c.Daily {
-		mostBuckets = max(mostBuckets, c.MaxItems/3)
-	}
-	return u.items >= 5*c.MaxItems || len(u.buckets) >= mostBuckets
+	return u.items >= 5*c.MaxItems || len(u.buckets) >= listedAtOnce
 }
 
 // The end of the next portion of time. Several items may have been accepted in its last microsecond: all belong to it.

@@ -8,7 +8,7 @@
 //
 // Providers limit requests. They go to items in doubt, then to lines with an unexplained difference, and then to the
 // hours that have waited longest (choice.go). If those have waited for a day, half of the requests go to a sample of
-// recent usage (priority.go). With Config.Daily, each series is also asked about once a day (daily.go).
+// recent usage (priority.go).
 //
 // Hours in which weir has no usage are compared only if a person asks, after lost commits (package repair), and around
 // cutovers (package cutover). Lanes with "remove: accepted" aren't compared by default.

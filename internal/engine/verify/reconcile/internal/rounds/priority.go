@@ -58,9 +58,6 @@ SELECT e.*
 // sampleAmong is how many of the latest entries a sample is drawn from.
 const sampleAmong = 50_000
 
-// isHurried reports whether a request was put ahead of those that have waited longest, by a time in 1970.
-func isHurried(q lane.Request) bool { return q.Oldest.UTC().Year() <= 1970 }
-
 // hurry makes the first candidates of the hours of lines that differ, and the next ones of a sample.
 func (r *Round) hurry(ctx context.Context, removed time.Time, candidates map[lane.Key]*compare.Bucket, items map[lane.Key]int64) error {
 	if len(candidates) <= r.Budget {
@@ -103,9 +100,6 @@ func (r *Round) hurry(ctx context.Context, removed time.Time, candidates map[lan
 
 // drawSample returns recent usage of one database, if the candidates show that not all hours get compared in time.
 func (r *Round) drawSample(ctx context.Context, candidates map[lane.Key]*compare.Bucket) ([]stretch, error) {
-	if r.Config.Daily { // it asks about recent usage anyway
-		return nil, nil
-	}
 	d := r.Shards[rand.IntN(len(r.Shards))]
 	for _, b := range candidates {
 		if d.Now.Sub(b.Oldest) > compare.SampleAfter {

@@ -19,7 +19,6 @@ type Round struct {
 	Relisted map[string]int64 // by database: the last entry of unreadable items that a round of this process has read
 	Number   int64
 	Budget   int // the requests that it has left
-	Usual    int // the requests that a daily round makes even if no series is due
 }
 
 // Half returns half of the budget. An odd request goes to each half in turn. The turns shift every 17 rounds, since a
@@ -40,11 +39,7 @@ func (r *Round) CompareWaiting(ctx context.Context) error {
 	if err := r.Each(func(d *lane.Shard) error { return enterAccepted(ctx, d, r.Relisted) }); err != nil {
 		return err
 	}
-	compareSome := r.compareOldest
-	if r.Config.Daily {
-		compareSome = r.compareDaily
-	}
-	compared := compareSome(ctx)
+	compared := r.compareOldest(ctx)
 	tidied := r.Each(func(d *lane.Shard) error { return removeOld(ctx, d, r.Number) })
 	if compared != nil && !errors.As(compared, new(apart.RowErrors)) {
 		return errors.Join(compared, tidied)
@@ -88,27 +83,20 @@ func (r *Round) compareOldest(ctx context.Context) error {
 
 // Compare asks the provider, and confirms or records what it finds.
 func (r *Round) Compare(ctx context.Context, buckets map[lane.Key]*compare.Bucket, requests []lane.Request) error {
-	_, err := r.compareWithin(ctx, buckets, requests, min(len(requests), r.Budget))
-	return err
-}
-
-// compareWithin is Compare until so many requests are made. A sum may take several. It returns how many it has made.
-func (r *Round) compareWithin(ctx context.Context, buckets map[lane.Key]*compare.Bucket, requests []lane.Request,
-	most int) (int, error) {
-	ahead := min(len(requests), most) // spent ahead: another relay's round begins if this one outlasts the interval
-	if err := r.Spend(ctx, ahead); err != nil {
-		return 0, err
+	most := min(len(requests), r.Budget) // spent ahead: another relay's round begins if this one outlasts the interval
+	if err := r.Spend(ctx, most); err != nil {
+		return err
 	}
 	responses, made, asking := r.Ask(ctx, requests, most)
-	if err := r.Spend(ctx, made-ahead); err != nil {
-		return made, errors.Join(asking, err)
+	if err := r.Spend(ctx, made-most); err != nil {
+		return errors.Join(asking, err)
 	}
 	findings, err := compare.Examine(ctx, r.Run, buckets, responses, false)
 	if err != nil {
-		return made, errors.Join(asking, err)
+		return errors.Join(asking, err)
 	}
-	searches, err := r.Repairs.Conclude(ctx, r.Run, findings, made)
-	return made + searches, errors.Join(asking, err)
+	_, err = r.Repairs.Conclude(ctx, r.Run, findings, made)
+	return errors.Join(asking, err)
 }
 
 // noteRoundSQL tells a database other than the first that a round has covered it.
