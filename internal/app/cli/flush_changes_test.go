@@ -88,3 +88,16 @@ func TestFlushLeavesABackfillToAPerson(t *testing.T) {
 	c.run("usage", "flush", "--tenant", "cus_3").wants(exitOK)
 	finds(t, db, enqueuedByTenantSQL, "cus_1 2000")
 }
+
+// A relay that runs never sends what is in doubt, so it has nothing to take back.
+func TestRelaySendsNothingInDoubt(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	c, db := withOldCalls(t, 200)
+	db.Exec(t, `CREATE TABLE backup AS TABLE calls; DELETE FROM calls`)
+	runRelay(t, c)
+
+	db.Exec(t, `INSERT INTO calls SELECT -id, 3, account, at FROM backup`)
+	c.run("usage", "flush", "--tenant", "cus_1", "--wait", "30s").wants(exitFindings, "weir queue")
+	finds(t, db, `SELECT string_agg(payload ->> 'value', ' ' ORDER BY id) FROM weir.outbox`, "400 200")
+}

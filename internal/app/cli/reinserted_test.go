@@ -93,6 +93,9 @@ func TestReinsertedRowsAreInvoicedByTheAnswer(t *testing.T) {
 		serial = `id serial PRIMARY KEY, at timestamptz`
 		tasks  = `INSERT INTO work (tokens, at) SELECT 10 + i, $time + i * interval '1 s' FROM generate_series(1, 40) i`
 		next   = `WITH done AS (DELETE FROM work RETURNING *) INSERT INTO work (tokens, at) SELECT tokens, at FROM done`
+		parts  = serial + `) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF work DEFAULT; CREATE TABLE backup (LIKE work`
+		lose   = `INSERT INTO backup TABLE work; TRUNCATE part`
+		refill = `INSERT INTO work (tokens, at) SELECT tokens, at FROM backup`
 		scans  = `INSERT INTO work (repository, tokens, at) SELECT generate_series(1, 4), 50, $day`
 		page   = `DELETE FROM work; INSERT INTO work (tokens, at) SELECT 1, $time + i % 2 * interval '1 hour' FROM generate_series(1, 1000) i`
 		total  = `DELETE FROM work; INSERT INTO work (at, tokens) VALUES ($day, `
@@ -105,6 +108,8 @@ func TestReinsertedRowsAreInvoicedByTheAnswer(t *testing.T) {
 	}{
 		"a worker's steps":         {serial, "adds", []string{tasks, next, next}, 1220, 2440},
 		"a restore under new ids":  {serial, "replaces", []string{tasks, next}, 1220, 1220},
+		"a partition is refilled":  {parts, "replaces", []string{tasks, lose, refill}, 1220, 1220},
+		"a partition is a queue":   {parts, "adds", []string{tasks, lose, tasks}, 1220, 1220},
 		"campaigns in pages":       {serial, "adds", []string{page, page, page, page}, 1000, 3000},
 		"a rollup without any key": {`at date`, "replaces", rollup, 400, 600},
 		"a queue with a date in its key": {`repository int, at date, PRIMARY KEY (repository, at)`, "adds",
@@ -151,6 +156,21 @@ func TestRewriteIsInvoicedByTheAnswer(t *testing.T) {
 		p.renew()
 		p.yes("usage", "settle", "--table", "work", "--why", "old", "--reason", "real usage").wants(exitOK)
 		p.paid(4000, 36000)
+	})
+	t.Run("cents become dollars", func(t *testing.T) {
+		p := newWeeklyPayer(t, table, "at: at")
+		p.do(fmt.Sprintf(insert, 100), `UPDATE work SET tokens = tokens / 100`)
+		p.deploy("at: at, meters: {tokens: {value: tokens * 100}}")
+		p.renew()
+		p.yes("usage", "settle", "--table", "work", "--why", "lowered", "--reason", "a new unit").wants(exitOK)
+		p.paid(400, 39600)
+	})
+	t.Run("estimates were too high", func(t *testing.T) {
+		p := newWeeklyPayer(t, table, "at: at")
+		p.do(fmt.Sprintf(insert, 100), `UPDATE work SET tokens = 1`)
+		p.renew()
+		p.yes("usage", "settle", "--table", "work", "--why", "lowered", "--dismiss", "--reason", "real refunds").wants(exitOK)
+		p.paid(400, 0)
 	})
 	t.Run("requests get their first quantity", func(t *testing.T) {
 		p := newWeeklyPayer(t, table, "at: at")

@@ -57,7 +57,7 @@ var (
 		grants("SELECT, INSERT, UPDATE, DELETE", "windows", "strays", "levels", "accruals", "edges"),
 		grants("EXECUTE", "extend_usage", "trim_usage", "trim_windows", "adopt_usage", "identity", "flaw", "period",
 			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter",
-			"notice_two_ways"),
+			"notice_two_ways", "doubted_transactions"),
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},

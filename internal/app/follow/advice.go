@@ -211,6 +211,22 @@ var reasons = map[string]reason{
 			},
 		},
 	},
+	"lowered": {
+		title: "Refunds look like a data migration",
+		general: cause{
+			what: "weir has refunded old events that fell during a burst of 1,000 or more writes",
+			advice: "If the refunds are real, dismiss this, and they stand. If a data migration has lowered the rows, bill it: " +
+				"that charges the refunded amount again. `--tenant` decides for one tenant.",
+		},
+		causes: map[string]cause{
+			"rescaled": {
+				what: "weir has refunded 20 or more rows whose quantities fell over fivefold together",
+				advice: "If the usage has really fallen, dismiss this: the refunds stand, and weir takes falls of that size for " +
+					"ordinary. If the unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
+					"bill this, which charges the refunded amount again. `--tenant` decides for one tenant.",
+			},
+		},
+	},
 	"reset": {
 		title: "Counters may have been reset or corrected",
 		general: cause{

@@ -251,8 +251,8 @@ var comparisonStories = map[string]struct{ tables, entry, lines string }{
 	"refunds, cache hits and queued jobs": {lines: `
 		INSERT INTO jobs SELECT generate_series(1, 30), 1, 'a', now() - interval '2d' → a 30
 		INSERT INTO jobs SELECT i, 1, 'a', now() - i * interval '10 min' FROM generate_series(31, 70) i → a 70
-		UPDATE jobs SET n = 0 WHERE id > 30 → a 70 !old
-		bill old → a 30
+		UPDATE jobs SET n = 0 WHERE id > 30 → a 30 !lowered
+		dismiss lowered → a 30
 		INSERT INTO jobs SELECT generate_series(101, 150), 0, 'a', now() - interval '4h' → a 30
 		DELETE FROM jobs WHERE id > 100; INSERT INTO jobs SELECT generate_series(201, 250) → a 30
 		UPDATE jobs SET at = at - interval '4h' WHERE id > 200 → a 30 !stopped`},

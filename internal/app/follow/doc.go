@@ -18,8 +18,9 @@
 //   - weir takes a charge back by itself only for the same row: the same primary key, time of day and value. Any other
 //     row that follows a deleted one of its tenant and time goes by the table's setting reinserted, or waits for it.
 //   - A trigger notes deletions in weir.deleted_rows, but never reads them. So it bills a new row in advance, unless its
-//     key is in weir.billed_rows, and Upkeep takes back what the row replaces. The comparison does so for a row that no
-//     trigger has seen go.
+//     key is in weir.billed_rows, and a relay takes back what the row replaces. No aggregation pass counts the row
+//     before that: see weir.doubted_transactions. The relay reads the table for rows that no trigger has seen go.
+//   - Nobody pays for a change that looks like a data migration while weir asks: a rise waits, and a fall is refunded.
 //
 // SERIALIZABLE transactions that write and correct invalid rows at the same time may conflict in weir.waiting_usage.
 package follow

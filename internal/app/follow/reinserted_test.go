@@ -74,6 +74,17 @@ var habits = map[string]habit{
 		rows("day", "(1, 100)"), `DELETE FROM jobs;` + rows("day", "(2, 250)"), `UPDATE jobs SET n = 260`}},
 	"a partition is refilled": {tables: partitioned, adds: "a 6000", replaces: "a 3000", steps: []string{
 		thirty("precise"), backUp + `DELETE FROM high`, refill}},
+	"a partition is truncated": {tables: partitioned, adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("precise"), backUp + `TRUNCATE high`, refill}},
+	"a partition of last week is dropped": {tables: partitioned, adds: "a 6000", replaces: "a 3000", steps: []string{
+		thirty("day - interval '9 days'"), `SELECT weir.settle_waiting('jobs', 'late', 'infinity', true)`,
+		backUp + `DROP TABLE high; CREATE TABLE again PARTITION OF jobs DEFAULT`, refill}},
+	"a partition without a key is detached": {tables: partitioned + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey;`,
+		adds: "a 227", replaces: "a 127", steps: []string{
+			rows("day", "(-1, 7), (1, 100)"), `ALTER TABLE jobs DETACH PARTITION high`, rows("day", "(-2, 120)")}},
+	"a date in the key of an old row": {adds: "a 100", replaces: "a 50", steps: []string{
+		rows("day - interval '5 days'", "(1, 50)"), `DELETE FROM jobs`, rows("day - interval '5 days'", "(1, 50)"),
+		`SELECT weir.review_rows(99)`}},
 	"a table is refilled from a file": {adds: "a 6000", replaces: "a 3000", steps: []string{
 		thirty("coarse"), backUp + `TRUNCATE jobs`, refill}},
 	"the ids restart": {adds: "a 6000", replaces: "a 3000", steps: []string{
@@ -136,9 +147,15 @@ func TestReinsertedDecidesTheBill(t *testing.T) {
 func TestOrdinaryTablesAreNeverAsked(t *testing.T) {
 	pgtest.Long(t)
 	for name, c := range map[string]struct {
-		entry, want string
-		steps       []string
+		tables, entry, want string
+		steps               []string
 	}{
+		"a second campaign, after retention has dropped a partition": {tables: partitioned, want: "a 6005", steps: []string{
+			thirty("precise") + rows("day - interval '1 day'", "(-1, 5)"), `DROP TABLE low`, backUp + refill}},
+		"a row doubles, after retention has dropped a partition": {tables: partitioned, want: "a 200", steps: []string{
+			rows("precise", "(1, 100)"), `DROP TABLE low`, `UPDATE jobs SET n = 200`}},
+		"a partition is rewritten, and then its rows go": {tables: partitioned, want: "a 60", steps: []string{
+			rows("day", "(1, 10)"), `VACUUM FULL high`, rows("day", "(2, 20)"), rows("day", "(3, 30)"), `DROP TABLE high`}},
 		"a table only grows": {want: "a 6000", steps: []string{thirty("precise"), backUp + refill}},
 		"old days are removed in batches": {want: "a 40", steps: []string{
 			rows("day - interval '1 day'", "(1, 10)"), rows("day - interval '1 day'", "(2, 10)"), rows("day", "(3, 10)"),
@@ -160,7 +177,7 @@ func TestOrdinaryTablesAreNeverAsked(t *testing.T) {
 	} {
 		for _, watched := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/", watched), func(t *testing.T) {
-				a := newApp(t, plain+moments)
+				a := newApp(t, cmp.Or(c.tables, plain)+moments)
 				a.follow(cmp.Or(c.entry, events))
 				a.perform(c.steps, watched)
 				a.reports("")
@@ -236,6 +253,66 @@ func TestReplacedRowKeepsItsDimensions(t *testing.T) {
 	a.follow(`reinserted: replaces, dimensions: "jsonb_build_object('size', id % 2)", ` + events)
 	a.perform([]string{rows("day", "(1, 100), (2, 50)"), `DELETE FROM jobs;` + rows("day", "(4, 50)")}, true)
 	a.is(`SELECT sum(value)::text FROM weir.usage GROUP BY dimensions ORDER BY dimensions`, "50, 100")
+}
+
+// An invoice may be made at any moment, so no pass counts a row before weir knows what it replaces.
+func TestUsageInDoubtIsNotCounted(t *testing.T) {
+	const counted = `SELECT coalesce(sum(total), 0)::text FROM weir.windows WHERE tenant_key = 'a'`
+	for name, c := range map[string]struct {
+		setting, again, atOnce, judged string
+	}{
+		"replaces":    {"reinserted: replaces, ", `DELETE FROM jobs;` + rows("precise", "(2, 120)"), "100", "120"},
+		"no setting":  {"", rows("precise", "(2, 120)") + `DELETE FROM jobs WHERE id = 1`, "100", "120"},
+		"adds":        {"reinserted: adds, ", `DELETE FROM jobs;` + rows("precise", "(2, 120)"), "220", "220"},
+		"another row": {"", `DELETE FROM jobs;` + rows("coarse", "(2, 120)"), "220", "220"},
+		"truncated":   {"", `TRUNCATE jobs;` + rows("precise", "(2, 120)"), "100", "120"},
+		"a partition": {"", `TRUNCATE high;` + rows("precise", "(2, 120)"), "100", "120"},
+
+		"the same row is deleted":   {"reinserted: adds, ", reinsert, "100", "100"},
+		"the same row is truncated": {"reinserted: adds, ", `TRUNCATE jobs;` + rows("precise", "(1, 100)"), "100", "100"},
+		"the same row is lost":      {"reinserted: adds, ", `TRUNCATE high;` + rows("precise", "(1, 100)"), "100", "100"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "replaces" && name != "adds" {
+				pgtest.Long(t)
+			}
+			a := newApp(t, partitioned+`CREATE TABLE moments AS SELECT s + '1 us' AS precise, s AS coarse FROM date_trunc('second', now() - interval '1 min') s`)
+			a.follow(c.setting + events)
+			a.exec(rows("precise", "(1, 100)"))
+			a.cut("")
+			a.exec(c.again)
+			a.exec(`INSERT INTO jobs VALUES (-1, 5, 'b')`)
+			a.cut("")
+			a.is(counted, c.atOnce)
+			if !strings.HasPrefix(c.again, "TRUNCATE") { // nobody knows yet whose rows a partition had
+				a.is(`SELECT total::text FROM weir.windows WHERE tenant_key = 'b'`, "5")
+			}
+			a.cut("")
+			a.is(counted, c.judged)
+			a.is(`SELECT total::text FROM weir.windows WHERE tenant_key = 'b'`, "5")
+		})
+	}
+}
+
+func TestOriginalsAreDeletedDaysLater(t *testing.T) {
+	pgtest.Long(t)
+	for name, c := range map[string]struct{ moment, copiedAfter, want string }{
+		"copies":                    {"precise", "2 hours", "a 3000 !reinserted"},
+		"retention of two pages":    {"precise", "1 min", "a 6000"},
+		"retention of late uploads": {"coarse", "2 hours", "a 6000"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newApp(t, plain+moments)
+			a.follow(events)
+			a.perform([]string{
+				thirty(c.moment + " - interval '60 hours'"),
+				`UPDATE weir.billed_rows SET billed_at = billed_at - interval '` + c.copiedAfter + `';` + backUp + refill,
+				`UPDATE weir.billed_rows SET billed_at = billed_at - interval '2 days'`,
+				`DELETE FROM jobs WHERE id < 1000`,
+			}, true)
+			a.bills(c.want)
+		})
+	}
 }
 
 // A subscription may be cancelled right after a flush.

@@ -26,8 +26,31 @@ var rewriteScripts = map[string]script{
 	"by unequal factors, and down": {lines: `
 		` + forty(1000, "2d") + ` → a 40000
 		UPDATE jobs SET n = id - 1 → a 40000
-		upkeep → a 40000 !old
-		bill old → a 780`},
+		upkeep → a 780 !lowered
+		dismiss lowered → a 780
+		UPDATE jobs SET n = n / 30 → a 780
+		upkeep → a 10`},
+	"milliseconds become seconds, beside another tenant's refund": {lines: `
+		` + forty(5000, "3h") + `; INSERT INTO jobs VALUES (0, 70, 'b', now() - interval '3h') → a 200000, b 70
+		UPDATE jobs SET n = n / 1000 WHERE id > 0 → a 200000, b 70
+		UPDATE jobs SET n = 0 WHERE id = 0 → a 200000, b 70
+		upkeep → a 200 !lowered
+		follow ` + sumOf("n * 1000") + ` → a 200 !lowered
+		bill lowered → a 200000
+		UPDATE jobs SET ok = id > 1 → a 200000
+		upkeep → a 195000`},
+	"young rows fall, and one is refunded while weir asks": {lines: `
+		` + forty(5000, "0") + ` → a 200000
+		UPDATE jobs SET n = n / 1000 → a 200
+		upkeep → a 200 !lowered
+		UPDATE jobs SET ok = id > 1 → a 195 !lowered
+		bill lowered → a 195000`},
+	"a backfill lowers some rows": {lines: `
+		INSERT INTO jobs SELECT generate_series(1, 1000), 10, 'a', now() - interval '2d' → a 10000
+		UPDATE jobs SET n = CASE WHEN id <= 100 THEN 5 ELSE 11 END → a 10000
+		upkeep → a 9500 !lowered old
+		dismiss old → a 9500 !lowered
+		bill lowered → a 10000`},
 	"slowly, while a relay runs": {lines: `
 		` + forty(10, "3h") + ` → a 400
 		UPDATE jobs SET n = 10000 WHERE id <= 15 → a 400
@@ -38,7 +61,11 @@ var rewriteScripts = map[string]script{
 		pause → a 400, b 30 !old`},
 	"young rows": {lines: `
 		` + forty(10, "0") + ` → a 400
-		` + oneByOne("n * 1000") + ` → a 400000
+		` + oneByOne("n * 1000") + ` → a 10390
+		upkeep → a 400 !old`},
+	"young rows at once": {lines: `
+		` + forty(10, "0") + ` → a 400
+		UPDATE jobs SET n = n * 1000 → a 400
 		upkeep → a 400 !old`},
 	"the settings come first": {lines: `
 		` + forty(10, "3h") + ` → a 400

@@ -139,9 +139,10 @@ func (c *Counter) change(f func(*Status)) {
 func (c *Counter) Run(ctx context.Context) {
 	c.cuts = make(chan struct{}, 1)
 	c.summed = make(chan struct{}, 1)
-	torn, stop := c.rounds().Delegate(cmp.Or(c.largeRows, pass.LargeRows))
+	torn, doubts, stop := c.rounds().Delegate(cmp.Or(c.largeRows, pass.LargeRows))
 	c.beside.Go(func() { c.retain(ctx) })
 	c.beside.Go(func() { job.Run(ctx, c.log(), c.dividing(torn)) })
+	c.beside.Go(func() { job.Run(ctx, c.log(), c.judging(doubts)) })
 
 	for {
 		if !c.compared.IsZero() {
@@ -177,6 +178,18 @@ func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 		Every:   job.Never,
 		Wake:    torn,
 		Least:   5 * cmp.Or(c.Interval, time.Second),
+	}
+}
+
+// judging is the job that cuts wake if they leave out usage that may replace deleted rows.
+func (c *Counter) judging(doubts <-chan struct{}) job.Job {
+	return job.Job{
+		Run:     func(ctx context.Context) error { return pass.Judge(ctx, c.DB) },
+		Failure: "new rows of followed tables that may replace deleted ones aren't counted; trying again",
+		First:   job.Never,
+		Every:   job.Never,
+		Wake:    doubts,
+		Least:   cmp.Or(c.Interval, time.Second),
 	}
 }
 

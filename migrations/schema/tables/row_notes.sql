@@ -6,7 +6,7 @@
 --   moving    the row was written under weir.moving
 --   decided   a person has dismissed the row's usage, or has undone what the comparison took back
 --   settled   weir.settle_rows has run in the transaction that began at noted_at, whose usage so is no new row's
---   rescaled  a person has billed a change of the meter's rows by the factor in level
+--   rescaled  a person has called a change of the meter's rows by the factor in level real
 --   level     a person has dismissed this new level of a running row
 --   ahead     the row was billed over a day before its time, so its usage is trimmed early
 --   changed   the row is from before billing began, and has changed

@@ -25,15 +25,16 @@ type position struct {
 	moved    bool            // it isn't the one of the cut before
 	owed     bool            // an attached table has had writes, whose rows may be gone
 	started  time.Time       // the start of the server, if the cursor was written since
+	doubted  []uint64        // transactions that aren't counted yet, and must wait: see doubted.go
 }
 
 // readSQL takes the transaction's snapshot. Through a pooler it was taken before the lock; the files of the tables %s
-// tell whether one was rewritten in between. The second %s is position.owed.
+// tell whether one was rewritten in between. The others are position.owed and position.doubted.
 var readSQL = `
 SELECT cut, coalesce(failure, ''), snapshot::text, pg_current_snapshot()::text, history, ` + machine.HistorySQL + `,
        EXISTS (SELECT FROM (%s) c WHERE c.relfilenode <> pg_relation_filenode(c.oid))
        OR EXISTS (SELECT FROM pg_class WHERE oid IN ('weir.edges'::regclass, 'weir.customers'::regclass) AND relfilenode <> pg_relation_filenode(oid)),
-       ` + store.StateSQL + `, written_at < pg_postmaster_start_time(), pg_postmaster_start_time(), %s
+       ` + store.StateSQL + `, written_at < pg_postmaster_start_time(), pg_postmaster_start_time(), %s, %s
   FROM weir.cursors
  WHERE source = $1`
 
@@ -51,17 +52,18 @@ func begin(tx *store.Pipeline, label, source string) {
 // read returns the cursor of a source, and the snapshot of the transaction. started is that of an earlier position, if
 // any: it tells a clock that was set back from a restart.
 func read(ctx context.Context, tx *store.Pipeline, source string, started time.Time) (c position, now cursor.Snapshot, err error) {
-	tables, owed := partsSQL, "false"
+	tables, owed, doubted := partsSQL, "false", doubtedSQL
 	if source != store.Own {
 		tables = catalog.Behind("'" + store.Relation(source) + "'")
 		owed = owedSQL
+		doubted = "NULL::bigint[]"
 	}
 	c.source = source
 	var was string
 	var rewritten, restarted bool
 	var state cursor.State
-	tx.Queue("cursor", fmt.Sprintf(readSQL, tables, owed), source).
-		Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted, &c.started, &c.owed)
+	tx.Queue("cursor", fmt.Sprintf(readSQL, tables, owed, doubted), source).
+		Scan(&c.cut, &c.failure, &c.snapshot, &now, &was, &c.history, &rewritten, &state, &restarted, &c.started, &c.owed, &c.doubted)
 	if err := tx.Await(ctx); err != nil {
 		return c, now, err
 	}

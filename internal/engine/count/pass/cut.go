@@ -40,6 +40,7 @@ type Cutter struct {
 	aside    store.Aside
 	large    large
 	torn     chan struct{} // wakes the job that divides windows; nil: none runs
+	doubts   chan struct{} // wakes the job that runs Judge; nil: none does
 	wrote    bool          // the latest cut has got as far as its windows
 	refused  int           // how many such cuts in a row the database has refused
 	part     int           // how many windows the next cut may emit, if it has to find one that is locked; 0: Items
@@ -75,7 +76,8 @@ type Cut struct {
 	// cuts of Counter.Run leave any. It is also set until Counter.Prepared.
 	Large bool
 
-	torn bool // windows wait to be divided
+	torn    bool // windows wait to be divided
+	doubted bool // transactions wait for Judge
 }
 
 const firstSpan = 1 << 12
@@ -102,6 +104,9 @@ func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
 	}
 	if cut.torn {
 		err = c.divide(ctx, &cut)
+	}
+	if cut.doubted && err == nil {
+		err = c.judge(ctx, &cut)
 	}
 	return cut, err
 }

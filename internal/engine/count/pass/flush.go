@@ -186,6 +186,7 @@ UPDATE weir.flushes f
        held = coalesce(((TABLE withheld) ->> f.tenant_key)::integer, 0) + (` + pendingSQL + `)
  WHERE id = ANY (ARRAY(SELECT id FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL AND NOT :aside FOR UPDATE SKIP LOCKED))
    AND NOT (TABLE unemitted) ? f.tenant_key
+   AND f.xact < ALL ((SELECT weir.doubted_transactions())::xid8[])
    AND (((TABLE changed) ->> f.tenant_key)::timestamptz <= asked_at) IS NOT TRUE
    AND (((TABLE changed) ->> '')::timestamptz <= asked_at AND asked_at > now() - interval '10 seconds') IS NOT TRUE
    AND (asked_at < now() - interval '45 seconds' OR (` + pendingSQL + `) = 0)

@@ -3,6 +3,7 @@ package pass
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/cursor"
@@ -112,6 +113,7 @@ func (p *pass) readCursor(ctx context.Context) (err error) {
 	p.readAt = time.Now()
 	c.started = p.cursor.started
 	c.unmapped = c.unmapped.still(p.cursor.snapshot, p.began)
+	p.snapshot = p.snapshot.Keeping(p.cursor.doubted)
 	// A transaction that still runs shows no rows, and may have millions that the index would lead to.
 	p.from = p.cursor.snapshot.Ending(p.snapshot.Running)
 	return nil
@@ -124,6 +126,8 @@ func (p *pass) findWork(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	p.work.large = without(p.work.large, p.cursor.doubted)
+	p.done.doubted = len(p.cursor.doubted) > 0
 	c.earlyMeters = p.work.earlyMeters
 	p.done.Running = p.work.others
 	if err := p.findLocks(ctx); err != nil {
@@ -146,7 +150,7 @@ func (p *pass) isIdle() bool {
 // giveUp ends an idle pass.
 func (p *pass) giveUp(ctx context.Context) (Cut, error) {
 	p.cutter.large.forget()
-	return Cut{Next: p.work.next, Running: p.work.others, Failure: p.cursor.failure}, p.tx.Rollback(ctx)
+	return Cut{Next: p.work.next, Running: p.work.others, Failure: p.cursor.failure, doubted: p.done.doubted}, p.tx.Rollback(ctx)
 }
 
 // claim keeps other cuts out, and decides which transactions this one counts. What its writes need travels with the lock.
@@ -194,7 +198,7 @@ func (p *pass) foldFrom(ctx context.Context, a store.Aside, from cursor.Snapshot
 		return nil // planning the statement would be most of the cut
 	}
 	return p.cutter.unmapped.around(ctx, p.tx, p.source, from, p.to, func(except []uint64) error {
-		return p.foldRows(ctx, a, from, except, strays)
+		return p.foldRows(ctx, a, from, slices.Concat(except, p.cursor.doubted), strays)
 	})
 }
 

@@ -33,14 +33,16 @@ type Rounds struct {
 }
 
 // Delegate has the cuts leave slow work to the caller, until stop is called: transactions of more than largeRows,
-// which NextSum returns, and windows to divide, for which torn gets a value.
-func (r *Rounds) Delegate(largeRows int) (torn <-chan struct{}, stop func()) {
+// which NextSum returns; windows to divide, for which torn gets a value; and Judge, for which doubts does.
+func (r *Rounds) Delegate(largeRows int) (torn, doubts <-chan struct{}, stop func()) {
 	c := r.Own
 	c.large.rows = largeRows
 	c.torn = make(chan struct{}, 1)
-	return c.torn, func() {
+	c.doubts = make(chan struct{}, 1)
+	return c.torn, c.doubts, func() {
 		c.large = large{}
 		c.torn = nil
+		c.doubts = nil
 	}
 }
 

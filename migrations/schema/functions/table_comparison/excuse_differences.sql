@@ -42,8 +42,7 @@ BEGIN
         SELECT d.key FROM differences d JOIN weir.deleted_rows g USING (key, at, tenant_key) WHERE meter = m.meter AND lacking < 0
          UNION ALL
         SELECT key FROM differences
-         WHERE lacking < 0 AND NOT weir.is_identity(m, at)
-           AND at <= (SELECT max(deleted_at) FROM weir.deleted_rows g WHERE (g.at, meter, source) = ('infinity', m.meter, m.source))
+         WHERE lacking < 0 AND NOT weir.is_identity(m, at) AND at <= (SELECT greatest(weir.truncated_at(m), m.partition_lost_at))
          UNION ALL -- such a row has got a new key since
         SELECT key FROM differences
          WHERE at IN (SELECT at FROM meant

@@ -10,11 +10,11 @@ BEGIN
     IF w.reason = 'resized' THEN
         INSERT INTO weir.row_notes (meter, key, note, level)
         VALUES (w.meter, w.usage ->> 'row', 'level', CASE WHEN NOT bill THEN (w.usage ->> 'level')::numeric END);
-    ELSIF reading ->> 'kind' IN ('sum', 'count', 'span') AND (NOT bill OR w.reason IN ('missed', 'before_upgrade')) THEN
+    ELSIF w.usage ->> 'cause' = 'rescaled' AND bill <> (w.reason = 'lowered') THEN
+        INSERT INTO weir.row_notes (meter, key, note, level) VALUES (w.meter, '', 'rescaled', (w.usage ->> 'factor')::numeric);
+    ELSIF reading ->> 'kind' IN ('sum', 'count', 'span') AND w.reason <> 'lowered' AND (NOT bill OR w.reason IN ('missed', 'before_upgrade')) THEN
         INSERT INTO weir.row_notes (meter, key, row_at, note)
         VALUES (w.meter, reading ->> 'key', (reading ->> 'at')::timestamptz, CASE WHEN bill THEN 'priced' ELSE 'decided' END);
-    ELSIF bill AND w.usage ->> 'cause' = 'rescaled' THEN
-        INSERT INTO weir.row_notes (meter, key, note, level) VALUES (w.meter, '', 'rescaled', (w.usage ->> 'factor')::numeric);
     END IF;
 END
 $function$;

@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION weir.take_back_repeats(m weir.followed_meters, c weir
 AS $function$
 DECLARE
     moment       timestamptz := clock_timestamp();
-    truncated_at timestamptz := (SELECT max(deleted_at) FROM weir.deleted_rows WHERE (at, meter, source) = ('infinity', m.meter, m.source));
+    truncated_at timestamptz := weir.truncated_at(m);
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.row_differences WHERE pass = c.pass AND lacking < 0) THEN
         RETURN;

@@ -93,7 +93,7 @@ BEGIN
     END IF;
     to_measure.meter := new.meter;
     to_measure.usage := jsonb_build_object('key', new.key, 'tenant_key', new.tenant_key,
-                                           'value', coalesce(new.value, 0) - coalesce(old.value, 0), 'factor', factor);
+                                           'value', coalesce(new.value, 0) - coalesce(old.value, 0), 'factor', trim_scale(factor));
     to_measure.data := to_jsonb(difference);
     to_measure.was := jsonb_build_array(old, new);
     IF predates THEN

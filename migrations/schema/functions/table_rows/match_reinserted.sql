@@ -25,7 +25,8 @@ BEGIN
     DELETE FROM weir.deleted_rows d USING weir.row_notes n -- a data migration or a dismissed copy has taken their place
      WHERE d.at = ANY (ARRAY(SELECT DISTINCT at FROM unnest(arrivals))) AND (d.source, d.meter) = (m.source, m.meter)
        AND note IN ('moving', 'decided') AND (n.meter, n.key, n.row_at) = (d.meter, d.key, d.at) AND noted_at >= deleted_at;
-    PERFORM weir.note_truncated_rows(m, arrivals) FROM weir.deleted_rows WHERE (at, meter) = ('infinity', m.meter) LIMIT 1;
+    PERFORM weir.note_lost_rows(m, arrivals) WHERE NOT counters;
+    PERFORM weir.note_truncated_rows(m, arrivals) WHERE weir.truncated_at(m) IS NOT NULL;
     WITH arrived AS (
         SELECT *, weir.row_time(m.mapping, key, at) AS row_at
           FROM unnest(arrivals) a
@@ -92,9 +93,9 @@ BEGIN
         INSERT INTO weir.repeated_usage (source, meter, key, at, tenant_key, dimensions, value, taken_at)
         SELECT m.source, m.meter, key, at, min(tenant_key), min(dimensions::text)::jsonb, sum(taken), noted
           FROM replaced WHERE same_row IS NOT NULL GROUP BY key, at
-    ), asked AS ( -- under a key of its own, which no change of a row waits for
-        INSERT INTO weir.waiting_usage (source, meter, reason, usage)
-        SELECT m.source, m.meter, 'reinserted', to_jsonb(r) || jsonb_build_object('row', t.key)
+    ), asked AS ( -- under a key of its own, which no change of a row waits for; and early enough for a flush to report it
+        INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+        SELECT m.source, m.meter, 'reinserted', to_jsonb(r) || jsonb_build_object('row', t.key), (SELECT min(inserted_at) FROM arrived)
           FROM replaced t, weir.difference_readings(m, m.source || ':~', t.at, t.tenant_key, t.dimensions, taken) r
          WHERE same_row IS NULL AND choice = ''
     )

@@ -69,6 +69,11 @@ BEGIN
         ELSE
             DELETE FROM weir.waiting_usage WHERE id = w.id;
         END IF;
+        IF w.usage -> 'doubted' = 'true' THEN -- see weir.hold_changes
+            INSERT INTO weir.waiting_usage (source, meter, reason, usage, noted_at)
+            SELECT w.source, w.meter, 'lowered', to_jsonb(r) || (w.usage - '{key,tenant_key,value}'::text[]), w.noted_at
+              FROM unnest(bill) b, weir.difference_readings(m, b.key, b.at, b.tenant_key, b.dimensions, -b.value) r;
+        END IF;
         INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
         SELECT tenant_key, w.meter, sum(value * sign), at, dimensions, key
           FROM (SELECT *, 1 AS sign FROM unnest(bill)

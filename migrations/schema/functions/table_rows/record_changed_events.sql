@@ -15,6 +15,7 @@ DECLARE
     difference  weir.reading[];
     entry       weir.reading;
     entries     weir.reading[];
+    waiting     weir.waiting_usage;
     to_measure  weir.waiting_usage[];
 BEGIN
     SELECT jsonb_object_agg(m.meter, m.remapped_at),
@@ -64,8 +65,16 @@ BEGIN
             change := weir.change_of_sum(old, new, earlier_olds[i], earlier_news[i], predates,
                                          new.meter = ANY (drifting), moment, handling, late_before);
             difference := change.to_bill;
-            IF (change.to_measure).reason IS NOT NULL THEN
-                to_measure := to_measure || change.to_measure;
+            waiting := change.to_measure;
+            -- A rise by the factor of this connection's last one may be a new unit, so it isn't billed in advance.
+            IF waiting.reason = 'posted' AND waiting.usage -> 'factor' > '1' THEN
+                IF cardinality(news) >= 20 OR current_setting('weir.factor', true) = waiting.usage ->> 'factor' THEN
+                    waiting.reason := 'pending';
+                END IF;
+                PERFORM set_config('weir.factor', waiting.usage ->> 'factor', false);
+            END IF;
+            IF waiting.reason IS NOT NULL THEN
+                to_measure := to_measure || waiting;
             END IF;
         ELSE
             IF new.tenant_key IS NULL AND old.tenant_key IS NOT NULL THEN

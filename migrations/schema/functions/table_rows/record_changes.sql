@@ -27,11 +27,11 @@ BEGIN
             PERFORM weir.record_deleted_spans(olds, moment);
         ELSIF handling <> 'moving' THEN
             INSERT INTO weir.deleted_rows (at, source, meter, key, tenant_key, dimensions, value)
-            SELECT date_trunc(CASE WHEN r.period_start IS NULL THEN 'us' ELSE 'second' END, coalesce(r.period_start, r.at)),
+            SELECT coalesce(date_trunc('second', r.period_start), r.at),
                    record_changes.source, r.meter, r.key, r.tenant_key, r.dimensions, nullif(r.value, 0)
               FROM unnest(olds) r
              WHERE r.kind IN ('sum', 'count', 'period_counters') AND NOT r.paused AND weir.measurable(r, lenient => true)
-               AND (r.value <> 0 OR r.tenant_key IS NULL)
+               AND (r.value <> 0 OR r.tenant_key IS NULL) AND r.at IS NOT NULL
                AND (r.at >= r.began - interval '1 day' OR EXISTS (
                     SELECT FROM weir.followed_meters m WHERE m.source = record_changes.source AND mapping ->> 'reinserted' = 'replaces'));
         END IF;

@@ -1,12 +1,13 @@
 -- Adds a portion of the new usage of followed tables to weir.billed_rows, and forgets old events. It reports whether
--- more is left. The caller must have locked weir.followed_meters, so that no usage is added twice.
+-- more is left.
 --
 -- An event may have been billed twice if its new usage equals all that it had before, as in 60, 40, 100. Only the
 -- comparison can tell that from a row that has doubled, so weir.audits gets the first such time since its last pass.
--- New usage at the time of a deleted row goes on to weir.match_reinserted, and so do the late rows that still wait.
+-- New usage at the time of a row that has gone goes on to weir.match_reinserted, and so do the late rows that still wait.
 CREATE OR REPLACE FUNCTION weir.remember_billed_rows(portion integer)
  RETURNS boolean
  LANGUAGE plpgsql
+ SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
@@ -21,6 +22,7 @@ DECLARE
     forgotten int;
     arrivals  weir.usage[];
 BEGIN
+    LOCK weir.followed_meters IN EXCLUSIVE MODE; -- so that no usage is added twice
     DELETE FROM weir.billed_rows WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.billed_rows WHERE at < horizon ORDER BY at LIMIT portion));
     GET DIAGNOSTICS forgotten = ROW_COUNT;
@@ -43,6 +45,11 @@ BEGIN
                       WHERE x < next_xact ORDER BY x);
     goal := format('%s:%s:%s', coalesce(running[1], next_xact), next_xact, array_to_string(running, ','));
 
+    UPDATE weir.followed_meters
+       SET partitions = weir.partition_files(relation),
+           partition_lost_at = CASE WHEN partitions <@ weir.partition_files(relation) THEN partition_lost_at ELSE clock_timestamp() END
+     WHERE partitions <> weir.partition_files(relation);
+
     -- An insert proves that the earlier row with its key has gone, even if no trigger has seen that.
     INSERT INTO weir.deleted_rows
     SELECT DISTINCT ON (1, 4, 5) r.at, coalesce(truncated_at, noted_at), source, w.meter, r.key, r.tenant_key, r.dimensions, b.value
@@ -63,7 +70,7 @@ BEGIN
          WHERE pg_visible_in_snapshot(xact, goal)
     ), meters AS MATERIALIZED (
         SELECT source, meter, mapping, mapping ->> 'kind' LIKE '%counters' AS counters, weir.has_primary_key(m) AS has_key,
-               (SELECT max(deleted_at) FROM weir.deleted_rows d WHERE (d.at, d.meter, d.source) = ('infinity', m.meter, m.source)) AS truncated_at
+               weir.truncated_at(m), partition_lost_at
           FROM weir.followed_meters m
          WHERE mapping ->> 'kind' ~ 'sum|count'
     ), entries AS MATERIALIZED (
@@ -115,7 +122,8 @@ BEGIN
              WHERE w.reason = 'late' AND was IS NULL AND inserted) u
       JOIN meters m ON m.meter = u.meter AND starts_with(key, source || ':') AND (NOT counters OR mapping ? 'period_start'),
            weir.row_time(mapping, key, at) row_at
-     WHERE CASE WHEN row_at <= truncated_at OR (SELECT true FROM weir.deleted_rows d WHERE (d.at, d.meter) = (row_at, m.meter) LIMIT 1)
+     WHERE CASE WHEN row_at <= truncated_at OR weir.may_be_lost(row_at, inserted_at, partition_lost_at)
+                  OR (SELECT true FROM weir.deleted_rows d WHERE (d.at, d.meter) = (row_at, m.meter) LIMIT 1)
                 THEN (SELECT true FROM weir.row_notes WHERE (note, noted_at) = ('settled', inserted_at) LIMIT 1) IS NULL END;
     PERFORM weir.match_reinserted(m, array_agg(a))
        FROM weir.followed_meters m, LATERAL (
@@ -124,6 +132,7 @@ BEGIN
             SELECT a FROM weir.forerunners(m, reached.caught_up_at - interval '1 min') a
              WHERE next_xact = pg_snapshot_xmax(present) AND NOT m.mapping @> '{"reinserted": "adds"}') each_arrival
       GROUP BY m;
+    PERFORM weir.measure_changes(2000) WHERE arrivals IS NOT NULL; -- for the counters that return under their keys
 
     RETURN next_xact < pg_snapshot_xmax(present) OR forgotten = portion;
 END

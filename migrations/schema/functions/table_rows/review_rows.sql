@@ -47,10 +47,10 @@ BEGIN
          GROUP BY source
     LOOP
         IF late.unjudged >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
-                                         WHERE (source, reason) = (late.source, 'old')
+                                         WHERE source = late.source AND reason IN ('old', 'lowered')
                                            AND noted_at > late.first - interval '5 min' AND NOT usage @> '{"cause": "rescaled"}') THEN
             PERFORM weir.announce_change();
-            UPDATE weir.waiting_usage SET reason = 'old' WHERE (source, reason) = (late.source, 'late');
+            PERFORM weir.hold_changes(array_agg(id), NULL) FROM weir.waiting_usage WHERE (source, reason) = (late.source, 'late');
         ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
             PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
         ELSE

@@ -23,7 +23,15 @@ BEGIN
             RAISE EXCEPTION 'usage that is % can''t be billed as it is: weir doctor says what to do', w.reason;
         ELSIF w.reason = 'resized' THEN
             PERFORM weir.resize_span(w) WHERE bill;
+        ELSIF w.reason = 'lowered' THEN -- The row's value doesn't show this usage, so a share does.
+            WITH billed AS (
+                INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+                SELECT tenant_key, meter, value, at, dimensions, key FROM weir.stored_reading(w.usage) WHERE bill RETURNING *
+            )
+            INSERT INTO weir.row_shares (row_at, at, noted_at, whole, meter, key, tenant_key, dimensions, value, seen)
+            SELECT at, at, w.noted_at, false, meter, key, tenant_key, dimensions, value, 0 FROM billed;
         ELSIF jsonb_typeof(w.was) = 'array' THEN
+            w.usage['doubted'] := 'false';
             w.reason := CASE WHEN NOT bill THEN 'moving' WHEN w.reason = 'untraced' THEN 'approved' ELSE 'pending' END;
             INSERT INTO weir.waiting_usage SELECT w.*;
         ELSIF bill OR w.usage ->> 'kind' IN ('sum', 'count') THEN

@@ -18,7 +18,7 @@ DECLARE
     measured CONSTANT text[] := '{posted,pending,approved}';
     asked    jsonb; -- when each tenant last asked for a flush
     wanted   text[] := CASE waiting_for WHEN 'relay' THEN '{late,locked,invalid,posted,pending,approved}'
-                                        ELSE '{old,loaded,reinserted,untraced,reset,level,pending,approved}' END;
+                                        ELSE '{old,lowered,loaded,reinserted,untraced,reset,level,pending,approved}' END;
 BEGIN
     SELECT jsonb_object_agg(tenant_key, asked_at) || jsonb_build_object('', max(asked_at)) INTO asked
       FROM (SELECT tenant_key, max(asked_at) AS asked_at

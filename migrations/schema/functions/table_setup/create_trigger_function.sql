@@ -11,7 +11,6 @@ DECLARE
     portion int := 400000 / cardinality(meters); -- rows, so that a statement of any size fits into memory
     rows    text := format('(TABLE %%s_rows OFFSET weir_done LIMIT %s)', portion);
     called  text := format('weir.%I()', 'table_' || name);
-    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
     -- An UPDATE of other columns makes no lookup, which might wait for a lock. A mapping may also read the whole row.
     same    text := (SELECT format($part$
     BEGIN
@@ -64,23 +63,27 @@ DECLARE
     weir_handling    text;
     weir_meter_old   weir.reading[]; -- what one meter's earlier settings read
     weir_meter_new   weir.reading[];
-    weir_wait        text %12$s;     -- the application's lock_timeout, if the mapping has a lookup
+    weir_wait        text %2$s;      -- the application's lock_timeout, if the mapping has a lookup
     weir_done        bigint := 0;    -- rows of earlier portions
     weir_read        int;
     weir_kept        text;           -- if the mapping has failed: the columns to keep,
     weir_was         jsonb[];        -- their old values,
     weir_data        jsonb[];        -- and their new ones
     weir_callers     text;
+    weir_counter     text;           -- the setting that counts the running statements on a partitioned table
+    weir_depth       int;
     weir_ignored     text;           -- an assignment costs less than PERFORM
 BEGIN
     IF TG_NARGS > 0 THEN -- the table is partitioned
         IF TG_LEVEL = 'STATEMENT' THEN
             GET DIAGNOSTICS weir_callers = PG_CONTEXT;
-            IF %2$s = 0 AND (TG_WHEN = 'AFTER'
+            weir_counter := CASE TG_OP WHEN 'DELETE' THEN 'weir.out_' ELSE 'weir.in_' END || %1$L;
+            weir_depth := coalesce(nullif(current_setting(weir_counter, true), ''), '0');
+            IF weir_depth = 0 AND (TG_WHEN = 'AFTER'
                 OR concat(current_query(), weir_callers) ~* 'merge[[:space:]]+into|^[[:space:]]*execute') THEN
                 RETURN NULL;
             END IF;
-            PERFORM set_config('weir.in_' || %1$L, (%2$s + TG_ARGV[0]::int)::text, true);
+            PERFORM set_config(weir_counter, (weir_depth + TG_ARGV[0]::int)::text, true);
         ELSIF TG_OP = 'DELETE' THEN
             PERFORM set_config('weir.moved_' || %1$L, to_json(OLD)::text, true);
             RETURN NULL;
@@ -160,11 +163,11 @@ BEGIN
     END LOOP;
     RETURN NULL;
 END
-$body$, name, depth, weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
+$body$, name, CASE WHEN looks THEN $$:= current_setting('lock_timeout')$$ END,
+        weir.readings_sql(meters, '(SELECT OLD.*)'), weir.readings_sql(meters, '(SELECT NEW.*)'),
         weir.readings_sql(meters, format(rows, 'old')), weir.readings_sql(meters, format(rows, 'new')), portion,
         concat(same, weir.shortcut_sql(meters)),
-        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$,
-        earlier, meters[1].mapping ->> 'kind', CASE WHEN looks THEN $$:= current_setting('lock_timeout')$$ END);
+        $$lower(current_setting('weir.moving', true)) IN ('on', 'true', '1')$$, earlier, meters[1].mapping ->> 'kind');
 BEGIN
     EXECUTE format('CREATE OR REPLACE FUNCTION %s RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
                     SET search_path = pg_catalog, pg_temp SET row_security = off SET jit = off

@@ -5,6 +5,7 @@
 -- statement trigger of the parent, so an inherited row trigger takes over while no statement on the parent runs.
 -- It also takes over for a MERGE, whose transition tables mistake a row that moves to another partition. To row
 -- triggers, such a move is the DELETE of a row that was about to be updated, and then an INSERT.
+-- Deletions are counted apart, since one statement may move rows from a partition into the parent.
 CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
  RETURNS void
  LANGUAGE plpgsql
@@ -13,7 +14,7 @@ CREATE OR REPLACE FUNCTION weir.create_triggers(name text, relation regclass)
 AS $function$
 DECLARE
     called  text := format('weir.%I()', 'table_' || name);
-    depth   text := format('coalesce(nullif(current_setting(%L, true), ''''), ''0'')::int', 'weir.in_' || name);
+    idle    text := $$coalesce(current_setting('weir.%s_$$ || name || $$', true), '') IN ('', '0')$$; -- no statement on the parent runs
     timed   boolean := EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ->> 'kind' !~ '^(lifetime_|restarting_|)counters');
     tree    regclass[] := relation || ARRAY(SELECT relid FROM pg_partition_tree(relation));
     place   text := 'concat(OLD.tableoid, OLD.ctid)';
@@ -44,14 +45,16 @@ BEGIN
                ('_insert', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows', -1, true),
                ('_update', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows', -1, true),
                ('_delete', 'AFTER DELETE', CASE WHEN relkind <> 'p' THEN 'REFERENCING OLD TABLE old_rows' ELSE
-                format('FOR EACH ROW WHEN (current_setting(''weir.place'', true) IS DISTINCT FROM %s)', place) END, NULL, timed),
+                format('FOR EACH ROW WHEN (%s AND current_setting(''weir.place'', true) IS DISTINCT FROM %s)', format(idle, 'out'), place) END, NULL, timed),
+               ('_before_delete', 'BEFORE DELETE', '', 1, timed AND relkind = 'p'),
+               ('_after_delete', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows', -1, timed AND relkind = 'p'),
                ('_empty', 'AFTER TRUNCATE', '', NULL, timed),
                ('_parent', 'BEFORE INSERT OR UPDATE', '', 1, relkind = 'p'),
-               ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s = 0)', depth), 0, relkind = 'p'),
+               ('_row', 'AFTER INSERT OR UPDATE', format('FOR EACH ROW WHEN (%s)', format(idle, 'in')), 0, relkind = 'p'),
                ('_place', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (set_config(''weir.place'', %s, true) IS NULL)',
                                                   place), 0, relkind = 'p'),
                ('_move', 'AFTER DELETE',
-                format('FOR EACH ROW WHEN (%s = 0 AND current_setting(''weir.place'', true) = %s)', depth, place),
+                format('FOR EACH ROW WHEN (%s AND current_setting(''weir.place'', true) = %s)', format(idle, 'in'), place),
                 0, relkind = 'p')) t (job, event, rest, change, wanted)
          WHERE wanted AND oid = relation
     LOOP

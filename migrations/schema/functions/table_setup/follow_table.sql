@@ -62,6 +62,7 @@ BEGIN
         m.meter := given.key;
         m.mapping := given.value;
         m.relation := target;
+        m.partitions := coalesce(nullif(was.partitions, '{}'), weir.partition_files(target));
         m.special := weir.special_columns(m.mapping);
         IF (m.mapping, m.special) IS DISTINCT FROM (was.mapping, was.special) OR was.misread IS NOT NULL THEN
             BEGIN
@@ -143,8 +144,8 @@ BEGIN
                 WHERE p.oid = to_regproc('weir.table_' || name) AND proowner <> nspowner) THEN
         changed := true;
     END IF;
-    changed := changed OR shared ->> 'kind' !~ '^(lifetime_|restarting_|)counters' AND 2 > (
-        SELECT count(*) FROM pg_trigger WHERE tgrelid = target AND tgenabled = 'A' AND tgname ~ ('^weir_' || name || '_(delete|empty)$'));
+    changed := changed OR shared ->> 'kind' !~ '^(lifetime_|restarting_|)counters' AND CASE WHEN pg_partition_root(target) IS NULL THEN 2 ELSE 4 END > (
+        SELECT count(*) FROM pg_trigger WHERE tgrelid = target AND tgenabled = 'A' AND tgname ~ ('^weir_' || name || '_(.*delete|empty)$'));
     IF changed THEN
         PERFORM weir.create_triggers(name, target);
     END IF;

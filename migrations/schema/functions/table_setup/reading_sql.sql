@@ -33,8 +33,9 @@ BEGIN
         excluded := format('(%s) IS FALSE', weir.own_filter(sql ->> 'where'));
     END IF;
     IF weir.has_lookup(m.mapping ->> 'tenant') THEN
-        SELECT format('weir.named_texts(jsonb_build_object(%s), NULL, %L, 8)',
-                      string_agg(format('%L, %1$I', name), ', '), sql ->> 'tenant')
+        SELECT format('jsonb_build_object(%s)', string_agg(format( -- only a document has texts to remove, which is slow
+                      $$%L, CASE WHEN jsonb_typeof(to_jsonb(%1$I)) IN ('object', 'array') THEN weir.named_texts(to_jsonb(%1$I), %1$L, %2$L, 7)
+                                 ELSE to_jsonb(%1$I) END$$, name, sql ->> 'tenant'), ', '))
           INTO lookup
           FROM jsonb_object_keys(m.columns) name
          WHERE sql ->> 'tenant' ~* format('\m%s\M', regexp_replace(name, '\W', '.+', 'g'));
