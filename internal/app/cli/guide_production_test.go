@@ -212,7 +212,7 @@ func goLive(t *testing.T, way wayIn) *deployment {
 	rawUsage := furtherUse(t, "## Raw usage")
 	webhook := furtherUse(t, "## A webhook")
 	withoutUsage, _, _ := strings.Cut(settings[0].text, "usage:\n")
-	lanes := strings.Replace(withoutUsage, "keep: 36d", "keep: 400d", 1) + strings.TrimPrefix(webhook[0].text, "lanes:\n")
+	lanes := withoutUsage + strings.TrimPrefix(webhook[0].text, "lanes:\n")
 	file := lanes + rawUsage[0].text
 	event := rawUsage[2].text
 	switch way {

@@ -140,6 +140,34 @@ func TestCustomersPageAsJSONAndCSV(t *testing.T) {
 	}
 }
 
+func TestEventsOfAnInvoiceAsCSV(t *testing.T) {
+	s := newStripeSite(t, "http.console.redact=model")
+	s.billed()
+	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		SELECT 'acme', '=1+1', mode, payload FROM weir.outbox WHERE subject_ref = 'import'`)
+	s.get("/customer?q=in_1PqX").has("Export all events").find(`href="([^"]*/events.csv\?q=in_1PqX)"`)
+	s.as().get("/events.csv?q=in_1PqX").is(http.StatusForbidden)
+	s.get("/events.csv?q=nobody").is(http.StatusNotFound)
+
+	file := s.reader().get("/events.csv?q=in_1PqX&meter=tokens").is(http.StatusOK).HTML
+	if strings.Contains(file, "large") || !strings.Contains(file, ",event,'=1+1,90,90,0,") {
+		t.Errorf("want no hidden value, and the reference as text: %s", file)
+	}
+	lines, err := csv.NewReader(strings.NewReader(file)).ReadAll()
+	s.must(nil, err)
+	var billed, invoiced decimal.Decimal
+	for _, line := range lines[1:] {
+		if line[5] != "" {
+			billed = billed.Add(decimal.RequireFromString(line[5]))
+		}
+	}
+	const invoicedSQL = `SELECT result ->> 'quantity' FROM weir.invoice_lines WHERE meter = 'tokens'`
+	s.must(nil, s.db.Pool().QueryRow(t.Context(), invoicedSQL).Scan(&invoiced))
+	if last := lines[len(lines)-1]; !billed.Equal(invoiced) || last[1] != "end" || strings.Contains(file, ",difference,") {
+		t.Errorf("the events have %v, and the invoice %v. They end with %q", billed, invoiced, lines[len(lines)-3:])
+	}
+}
+
 func TestCustomersPageCoversAllDatabases(t *testing.T) {
 	s, eu, us := newSites(t, stoppedEntry)
 	for _, db := range []*pgtest.DB{eu, us} {

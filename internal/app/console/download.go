@@ -16,18 +16,24 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 )
 
-// maxDownload limits how long a download may take.
-const maxDownload = 10 * time.Minute
+// maxStall limits how long a download may make no progress.
+const maxStall = 10 * time.Minute
 
 // download sends a view's file. If that fails halfway, it breaks the connection: half a file mustn't look whole.
 func (c *Console) download(w http.ResponseWriter, r *http.Request, f *frame) {
-	ctx, cancel := context.WithTimeout(r.Context(), maxDownload)
+	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	web.Extend(w, maxDownload)
+	stalled := time.AfterFunc(maxStall, cancel)
+	defer stalled.Stop()
+	progress := func() {
+		stalled.Reset(maxStall)
+		web.Extend(w, maxStall)
+	}
+	progress()
 	name := fileName(r.URL)
 	w.Header().Set("Content-Type", map[string]string{".csv": "text/csv; charset=utf-8", ".ndjson": "application/x-ndjson", ".json": "application/json"}[path.Ext(name)])
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
-	file := &fileWriter{to: w, redact: c.Config.RedactData}
+	file := &fileWriter{to: w, redact: c.Config.RedactData, progress: progress}
 	err := f.Write(ctx, file)
 	if err == nil {
 		err = file.send(len(file.held))
@@ -61,13 +67,15 @@ func fileName(address *url.URL) string {
 
 // fileWriter writes whole lines, without secrets.
 type fileWriter struct {
-	to     io.Writer
-	redact func(string) string
-	held   []byte
-	begun  bool
+	to       io.Writer
+	redact   func(string) string
+	progress func()
+	held     []byte
+	begun    bool
 }
 
 func (f *fileWriter) Write(p []byte) (int, error) {
+	f.progress()
 	f.held = append(f.held, p...)
 	return len(p), f.send(bytes.LastIndexByte(f.held, '\n') + 1)
 }

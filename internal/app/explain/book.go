@@ -16,6 +16,8 @@ type book struct {
 	span
 	windows []*window
 	earlier []*window // levels from before the span, and those that went to other accounts
+	// lasting is set for a part of a period. It has the levels that the whole period counts, whichever part they are in.
+	lasting map[*window]bool
 	items   []*items
 	lines   []*line // all of the account
 	line    *line   // of the span, or nil
@@ -95,13 +97,15 @@ type tally struct {
 	rows                           int64
 	hours                          map[time.Time]decimal.Decimal
 	dimensions, tenants, databases shares
-	removed                        decimal.Decimal // the part of Sent whose items are gone
-	opening                        decimal.Decimal // the level before the first hour
-	rebuilt                        bool            // a part of Total comes from items, since its windows are gone
+	removed                        decimal.Decimal  // the part of Sent whose items are gone
+	opening                        decimal.Decimal  // the level before the first hour
+	lasting                        map[*window]bool // the levels that count
+	rebuilt                        bool             // a part of Total comes from items, since its windows are gone
 }
 
 func newTally() *tally {
-	return &tally{hours: map[time.Time]decimal.Decimal{}, dimensions: shares{}, tenants: shares{}, databases: shares{}}
+	return &tally{hours: map[time.Time]decimal.Decimal{}, dimensions: shares{}, tenants: shares{}, databases: shares{},
+		lasting: map[*window]bool{}}
 }
 
 // use adds to the total.

@@ -47,20 +47,25 @@ func (s selection) skipsIn(period span) bool {
 	return s.skips
 }
 
+// everyItem returns the selection that skips nothing of the periods between some bounds.
+func (d *source) everyItem(bounds []time.Time) selection {
+	since := bounds[0].Add(-usualEarliness)
+	until := bounds[len(bounds)-1].Add(d.lateness())
+	return selection{starts: []time.Time{since}, ends: []time.Time{until}, ids: []int64{}}
+}
+
 // selectItems decides which items to read for the periods between some bounds.
 func (r *reader) selectItems(ctx context.Context, db machine.DB, d *source, bounds []time.Time) error {
 	first := bounds[0]
 	last := bounds[len(bounds)-1]
-	since := first.Add(-usualEarliness)
-	until := last.Add(d.lateness())
-	d.selected = selection{starts: []time.Time{since}, ends: []time.Time{until}, ids: []int64{}}
+	d.selected = d.everyItem(bounds)
 	d.confirmed = nil
 	if r.q.AllItems {
 		return nil
 	}
 	var busyItems int64
 	quiet := selection{skips: true}
-	err := fetch.Rows(ctx, db, "find busy hours", metersSQL+busySQL, d.tenants, since, until).
+	err := fetch.Rows(ctx, db, "find busy hours", metersSQL+busySQL, d.tenants, d.selected.starts[0], d.selected.ends[0]).
 		One(&busyItems, &quiet.starts, &quiet.ends)
 	if err != nil || busyItems <= cmp.Or(r.config.manyItems, manyItems) {
 		return err

@@ -20,7 +20,9 @@
 //   - Σ days = Σ dimensions = Σ tenants = Σ databases = Total, and a day is the sum of its hours. Only for a level, a day or
 //     an hour has the level at its end.
 //   - A database's windows and items are read in one snapshot. Postgres adds them up, and finds them by index.
-//   - Rows of raw usage are read only if they are asked for: for one hour, and a bounded number in each call.
+//   - Packed items give the same answers as others. A pack counts with its sum where it can: see summed.sql.
+//   - Read reads rows of raw usage only if they are asked for: for one hour, and a bounded number in each call.
+//     Report.Events streams all items and rows, from a later snapshot.
 //
 // # Failures
 //
@@ -41,13 +43,14 @@
 //
 // # Limits
 //
-//   - For a customer with more than about 50,000 items in a period, not counting early ones, raise
-//     http.console.query_timeout.
+//   - Items are read one by one until they are packed, and also if they are levels, or if fewer than 50 of an hour share
+//     their dimensions and other keys. For more than about 500,000 of those in a period, raise http.console.query_timeout.
 //   - Totals include rows that were removed. If windows or items are removed, the page goes by what is left, and says
 //     so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2
 //     million rows of all tenants for a page. Rows that came much later can take several pages to find.
-//   - A tenant that has only items of its own, and no row in weir.customers, is looked for in the newest 20,000 items.
+//   - A tenant that has only items of its own, and no row in weir.customers, is looked for in the newest 20,000 items and
+//     packs.
 //   - A producer's own items are taken to add up, until an invoice line shows the meter's formula.
 //   - Items that were enqueued more than 35 days before their period or 80 days after it may be missed.
 //   - These show as unexplained: an item that two databases have both sent, and a window with items in two periods that

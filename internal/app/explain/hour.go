@@ -72,6 +72,9 @@ func (r *reader) readHour(ctx context.Context) error {
 func (b *book) ledgerOf(hour *book, bill *Bill) Ledger {
 	part := *hour
 	part.windows = slices.DeleteFunc(slices.Clone(hour.windows), func(w *window) bool { return w.adds() && w.dimensions != nil })
+	if b.levelled() {
+		part.lasting = b.tally().lasting
+	}
 	if !slices.ContainsFunc(b.windows, (*window).peak) {
 		return part.tally().Ledger
 	}
@@ -183,9 +186,20 @@ func (b *book) status(kind string, fate Code, attempted *time.Time) string {
 	if fate != "" {
 		words = wordings[position(fate)].name
 	}
-	words += map[string]string{carry: " (carried over)", replacement: " (a replacement)"}[kind]
-	if l := b.line; fate == "" && l != nil && l.bills() && l.missedBy(attempted) && !l.equalWith(attempted) {
+	switch kind {
+	case carry:
+		words += " (carried over)"
+	case replacement:
+		words += " (a replacement)"
+	}
+	if fate == "" && b.tooLate(attempted) {
 		words += ", too late for the invoice"
 	}
 	return words
+}
+
+// tooLate reports whether the book's line is known to lack an item that was first attempted at a time.
+func (b *book) tooLate(attempted *time.Time) bool {
+	l := b.line
+	return l != nil && l.bills() && l.missedBy(attempted) && !l.equalWith(attempted)
 }

@@ -111,6 +111,8 @@ func (b *book) followLevels(t *tally) (cause *window) {
 	for i, w := range windows {
 		m := meter{w.tenant, w.meter}
 		left := i >= final[m] || i+1 == final[m] && w.source == "_repeat" // the tenant takes its level along
+		left = left && !b.lasting[w]
+		t.lasting[w] = !left
 		if left && w.last.After(latest) {
 			continue
 		}

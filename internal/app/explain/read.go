@@ -53,6 +53,9 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 	r.Customers = ledger.Names(r.Customers)
 	at := cmp.Or(q.At, q.Hour)
 	err := r.readPeriods(ctx, at)
+	if err == nil && len(r.books) == 0 && q.At.IsZero() && !q.Hour.IsZero() { // the period may begin within the hour
+		err = r.readPeriods(ctx, q.Hour.Add(time.Hour-time.Second))
+	}
 	if _, latest := r.extent(); err == nil && len(r.books) == 0 && at.IsZero() && r.Kind != "invoice" && !latest.IsZero() && latest.Before(r.At) {
 		err = r.readPeriods(ctx, latest)
 	}
@@ -78,6 +81,7 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 		return nil, err
 	}
 	r.frame()
+	r.Report.reader = r
 	r.Names, err = r.named(ctx, namesSQL, r.Tenants)
 	return r.Report, cmp.Or(err, ctx.Err())
 }

@@ -74,7 +74,7 @@ func TestEachDifferenceHasItsName(t *testing.T) {
 	w.enqueue("usage", "the old job's", day, 5, `{}`, "period_buffered")
 	w.enqueue("usage", "replaced", day, 6, `{}`, "review")
 	w.force(`UPDATE weir.deliveries SET abandoned_at = now(), abandoned_by = 'ada', abandon_reason = 'a test' WHERE id = (SELECT max(id) FROM weir.outbox)`)
-	w.enqueue("usage", "its successor", day, 7, `{}`, "")
+	w.enqueue("usage", "replaced~8", day, 7, `{}`, "")
 	w.exec(`INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
 		SELECT 'ada', 'replace', max(id), 'quarantined', 'pending', 'a test' FROM weir.outbox`)
 	for i, fields := range []string{`{"value": "many"}`, `{"timestamp": "2026-02-30T00:00:00Z"}`, `{"value": "1e999999"}`, `{"timestamp": 1e30}`} {

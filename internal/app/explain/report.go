@@ -57,6 +57,8 @@ type Report struct {
 	// Unread has the databases that couldn't be read. Their usage is missing in every figure.
 	Unread []Unread `json:"unread_databases,omitempty"`
 	Notes  []string `json:"notes,omitempty"`
+
+	reader *reader // that has made it; for Events
 }
 
 // Unexplained returns the number of bills that have a difference without a name.

@@ -73,11 +73,13 @@ func (b *book) trails(hour *book) (all []*trail) {
 }
 
 // relation returns the table or view that has the rows.
-func (t *trail) relation() string {
-	if t.source == store.Own {
+func (t *trail) relation() string { return relationOf(t.source) }
+
+func relationOf(source string) string {
+	if source == store.Own {
 		return "weir.usage"
 	}
-	return pgx.Identifier{"weir", "source_" + t.source}.Sanitize()
+	return pgx.Identifier{"weir", "source_" + source}.Sanitize()
 }
 
 // bisectSQL returns a transaction before which the rows of the relation %[1]s are mostly from before $1. Each probe takes

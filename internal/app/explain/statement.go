@@ -24,6 +24,12 @@ var (
 	itemsSQL string
 	//go:embed sql/item_sums.sql
 	itemSumsSQL string
+	//go:embed sql/event_items.sql
+	eventItemsSQL string
+	//go:embed sql/event_rows.sql
+	eventRowsSQL string
+	//go:embed sql/event_ids.sql
+	eventIDsSQL string
 	//go:embed sql/busy.sql
 	busySQL string
 	//go:embed sql/notable.sql

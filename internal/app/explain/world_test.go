@@ -140,7 +140,8 @@ func (provider) Usage(it *machine.Item) (ledger.Usage, bool) {
 }
 
 func (provider) MetersByEvent(context.Context) (map[string]reconcile.Meter, error) {
-	meters := map[string]reconcile.Meter{"stored": {ID: "stored", Formula: ledger.Last}, "events": {ID: "events", Formula: ledger.Count}}
+	meters := map[string]reconcile.Meter{"stored": {ID: "stored", Formula: ledger.Last}, "disks": {ID: "disks", Formula: ledger.Last},
+		"events": {ID: "events", Formula: ledger.Count}}
 	for _, name := range []string{"tokens", "calls", "seats", "users"} {
 		meters[name] = reconcile.Meter{ID: name, Formula: ledger.Sum}
 	}

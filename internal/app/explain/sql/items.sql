@@ -52,7 +52,7 @@
                                            OR o.payload ->> 'value' COLLATE "C" ~ '^-?[0-9]{1,30}(?:[.][0-9]{1,30})?(?:[eE][-+]?[0-9]{1,2})?$')
                 THEN (o.payload ->> 'value')::numeric END AS value,
            o.payload -> 'dimensions' AS dimensions,
-           CASE WHEN NOT o.packed
+           CASE WHEN strpos(o.subject_ref, '~') > 0
                  AND (SELECT true FROM weir.operations p WHERE p.item_id = o.id AND p.action = 'replace' AND p.to_state = 'pending' LIMIT 1) THEN 'replacement'
                 WHEN o.subject_kind IN ('window', 'window_copy', 'carry') THEN o.subject_kind ELSE 'own' END AS kind,
            o.state, coalesce(m.attempted, o.first_attempt_at) AS first_attempt_at,

@@ -30,8 +30,12 @@ func explainCommand() *kit.Command {
 accepted of it, and what the invoice says. Each difference between them is named. It covers all
 databases, and asks the provider nothing. Times are UTC.
 
+With --items --csv, it exports every event of the invoice or period, by the time of its usage.
+For each meter, the column "billed" adds up to the invoice's quantity.
+
 The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a database couldn't be read.`,
 		Example: `  weir explain in_1QxK
+  weir explain in_1QxK --items --csv > events.csv
   weir explain acme --at 2026-03-15 --days
   weir explain acme --meter tokens --hour 2026-03-15T14 --rows`,
 		Args: cobra.ExactArgs(1),
@@ -43,8 +47,9 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			if q.Hour, err = explain.ParseTime(hour); err != nil {
 				return action.Inputf("--hour %v", err)
 			}
-			if items && q.Hour.IsZero() {
-				return action.Inputf("--items lists the items of one hour: name it with --hour")
+			events := items && q.Hour.IsZero()
+			if events && !csv {
+				return action.Inputf("--items needs --csv to export all events, or --hour to list those of one hour")
 			}
 			if q.Name = a.Args[0]; csv && a.JSON {
 				return action.Inputf("choose either --csv or --json")
@@ -70,9 +75,14 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			if _, known := all[0].Settings.Usage.Meters[q.Meter]; q.Meter != "" && !known && len(r.Bills) == 0 {
 				r.Notes = append(r.Notes, fmt.Sprintf("There is no meter %s in usage.meters, or in this period's items and lines. Without --meter, all are shown.", q.Meter))
 			}
-			if csv {
+			switch {
+			case events:
+				if err := admin.ExportEvents(ctx, a.Stdout, r); err != nil {
+					return err
+				}
+			case csv:
 				err = admin.ExportReport(a.Stdout, r)
-			} else {
+			default:
 				printBills(a.Result(r), r, days, hours)
 			}
 			var unread error
@@ -88,7 +98,7 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 	c.BoolVar(&days, "days", false, "list the days")
 	c.BoolVar(&hours, "hours", false, "list the days and their hours")
 	c.StringVar(&hour, "hour", "", "show the items of this `hour`, such as 2026-03-15T14")
-	c.BoolVar(&items, "items", false, "list the hour's items, also if there are so many that weir would add them up")
+	c.BoolVar(&items, "items", false, "with --csv, export all events; with --hour, list its items instead of their sums")
 	c.IntVar(&q.Skip, "skip", 0, "leave out this `number` of the hour's items")
 	c.BoolVar(&q.Rows, "rows", false, "also list the hour's rows of raw usage")
 	c.StringVar(&q.Next, "next", "", "continue the rows at this `place`, which the previous page has printed")

@@ -57,7 +57,10 @@ func (c *site) explain(r *http.Request) (_ *explain.Report, err error) {
 		return nil, web.WrongValue("rows", given.Get("rows"), "write true or false")
 	}
 	q.Summarize = !given.Has("skip") && path.Ext(r.URL.Path) == "" // a file has the items
-	if q.At = cmp.Or(q.At, q.Hour, day); c.Masks(r) {
+	if q.Hour.IsZero() {
+		q.At = cmp.Or(q.At, day)
+	}
+	if c.Masks(r) {
 		q.Hide = c.Settings.Redact
 	}
 	one := c.Site
@@ -121,6 +124,23 @@ func (c *site) customerFile(r *http.Request) (*web.View, error) {
 			_, err = w.Write(text)
 		}
 		return err
+	}}, err
+}
+
+// eventsFile exports all events of the bills. Exports take turns, since each keeps one of the console's few connections.
+func (c *site) eventsFile(r *http.Request) (*web.View, error) {
+	report, err := c.explain(r)
+	if errors.Is(err, explain.ErrNotFound) {
+		return nil, web.NotFound("%v.", err)
+	}
+	return &web.View{Write: func(ctx context.Context, w io.Writer) error {
+		select {
+		case c.exporting <- struct{}{}:
+			defer func() { <-c.exporting }()
+		case <-ctx.Done():
+			return web.ErrBusy
+		}
+		return admin.ExportEvents(ctx, w, report)
 	}}, err
 }
 
@@ -205,6 +225,11 @@ func (p *customerPage) AnybodysUnbilled() unbilled.Usage {
 
 // Narrowed reports whether the page shows only a part of a period.
 func (p *customerPage) Narrowed() bool { return p.Query.Has("meter") || !p.Day.IsZero() }
+
+// EventsLink returns the address of all events of the page's periods.
+func (p *customerPage) EventsLink() string {
+	return p.console.Link("/events.csv", "q", p.Name, "at", p.At, "meter", p.Query.Get("meter"), "lane", p.Query.Get("lane"))
+}
 
 // Of returns the query for a bill alone.
 func (p *customerPage) Of(b *explain.Bill) url.Values {

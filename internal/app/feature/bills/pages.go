@@ -14,15 +14,17 @@ var templates embed.FS
 // site reads the feature's pages.
 type site struct {
 	*web.Site
+	exporting chan struct{} // is full while events are exported
 }
 
 func pages(s *web.Site, _ []kit.Desk) []web.Route {
-	c := &site{Site: s}
+	c := &site{Site: s, exporting: make(chan struct{}, 1)}
 	return []web.Route{
 		{Pattern: "/customer", Menu: "Customers", Key: "c", Rank: 20, Billing: true, Template: "customer", Read: c.customer,
 			Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/customer.csv", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/customer.json", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
+		{Pattern: "/events.csv", Read: c.eventsFile, Parameters: []string{"q", "at", "meter", "lane"}, Scope: web.Everywhere},
 		{Pattern: "/search", Menu: "Customers", Template: "customer", Read: c.search,
 			Parameters: []string{"q"}, Scope: web.Everywhere},
 		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Billing: true, Template: "reconcile", Read: c.reconcile,
