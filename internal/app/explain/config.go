@@ -22,7 +22,8 @@ type Config struct {
 	// HeldFor returns the words for a value of weir.windows.held. Required.
 	HeldFor func(reason string) string
 
-	manyItems int64 // for tests; 0 is the constant of that name
+	manyItems int64    // for tests; 0 is the constant of that name
+	oneByOne  []string // for tests: the meters and features whose items are never read as sums
 }
 
 // Database is one of the databases.

@@ -20,7 +20,8 @@
 //   - Σ days = Σ dimensions = Σ tenants = Σ databases = Total, and a day is the sum of its hours. Only for a level, a day or
 //     an hour has the level at its end.
 //   - A database's windows and items are read in one snapshot. Postgres adds them up, and finds them by index.
-//   - Packed items give the same answers as others. A pack counts with its sum where it can: see summed.sql.
+//   - Packed items give the same answers as others. Packs, and bundles of other items, count with their sums where
+//     they can: see summed.sql.
 //   - Read reads rows of raw usage only if they are asked for: for one hour, and a bounded number in each call.
 //     Report.Events streams all items and rows, from a later snapshot.
 //
@@ -43,8 +44,8 @@
 //
 // # Limits
 //
-//   - Items are read one by one until they are packed, and also if they are levels, or if fewer than 50 of an hour share
-//     their dimensions and other keys. For more than about 500,000 of those in a period, raise http.console.query_timeout.
+//   - Each item costs time until it is packed, and also afterwards if it is a level, or if fewer than 50 of an hour share
+//     their dimensions and other keys. For several 100,000 of those in a period, raise http.console.query_timeout.
 //   - Totals include rows that were removed. If windows or items are removed, the page goes by what is left, and says
 //     so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2

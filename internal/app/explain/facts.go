@@ -222,8 +222,8 @@ type items struct {
 
 func (d *source) readItems(ctx context.Context, db machine.DB, customers []string, bounds []time.Time, cancelled []string, fixed []time.Time, levels []string) (err error) {
 	rows := fetch.Rows(ctx, db, "read items",
-		packsSQL+summedSQL+itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.selected.starts, d.selected.ends, d.selected.ids,
-		fixed, d.lostWindows(bounds[0]), ledger.Names(levels))
+		packsSQL+bundlesSQL+summedSQL+itemsSQL+itemSumsSQL, customers, bounds, cancelled, d.selected.starts, d.selected.ends, d.selected.ids,
+		fixed, d.lostWindows(bounds[0]), levels)
 	d.items, err = fetch.Collect(rows, func(row pgx.CollectableRow) (*items, error) {
 		i := &items{in: d}
 		a := &i.account

@@ -22,7 +22,7 @@ const (
 )
 
 // everyItemSQL begins a statement with the items of items.sql, none of them left in a sum.
-var everyItemSQL = packsSQL + `, unpacked AS (SELECT id FROM packs)
+var everyItemSQL = packsSQL + bundlesSQL + `, unpacked AS (SELECT id FROM packs), unbundled AS (SELECT unnest(ids) AS id FROM bundles)
 ` + itemsSQL
 
 // listSQL follows items.sql.

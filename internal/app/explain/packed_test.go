@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -55,10 +56,11 @@ func (w *world) history(seed uint64) time.Time {
 		w.count()
 	}
 	w.burst(random.Uint64(), start, 240, 320, `'{}'`)
+	w.burst(random.Uint64(), change.Add(-8*time.Minute), 16, 150, `'{}'`)
 	w.burst(random.Uint64(), start, 120, 130, `'{"dimensions": {"model": "large"}}'`)
 	w.burst(random.Uint64(), start, 240, 40, `jsonb_build_object('dimensions', jsonb_build_object('model', n % 5))`)
-	w.burst(random.Uint64(), start, 60, 60, `'{"meter": "events"}'`)
-	w.burst(random.Uint64(), start, 60, 60, `'{"meter": "disks"}'`)
+	w.burst(random.Uint64(), start, 8, 60, `'{"meter": "events"}'`)
+	w.burst(random.Uint64(), start, 8, 60, `'{"meter": "disks"}'`)
 	w.burst(random.Uint64(), start, 60, 60, `'{"customer": "cus_2"}'`)
 	w.enqueue("usage", "correction", day+3*time.Hour, -random.IntN(50), `{}`, "")
 	w.enqueue("carry", "carried", day+3*time.Hour, 30, `{}`, "")
@@ -91,13 +93,17 @@ func (w *world) history(seed uint64) time.Time {
 	return change
 }
 
-func (w *world) answer(q Query) string {
+// answer returns a report and its events as text, and whether sums have stood for some items.
+func (w *world) answer(c Config, q Query) (answer string, summed bool) {
 	w.t.Helper()
-	text, err := json.MarshalIndent(w.read(q), "", " ")
+	r := read(w.t, c, q)
+	text, err := json.MarshalIndent(r, "", " ")
 	w.must(err)
-	return string(text) + "\n" + strings.Join(w.events(q), "\n")
+	summed = slices.ContainsFunc(r.reader.sources.all[0].items, func(i *items) bool { return i.summed })
+	return string(text) + "\n" + strings.Join(events(w.t, r), "\n"), summed
 }
 
+// The answers are the same whether items are read one by one, in bundles or in packs.
 func TestPackingChangesNoAnswer(t *testing.T) {
 	t.Parallel()
 	for seed := range effort.Pick[uint64](2, 20) {
@@ -113,14 +119,27 @@ func TestPackingChangesNoAnswer(t *testing.T) {
 				{Name: "own", At: begins},
 				{Name: "cus_2"},
 			}
-			var before []string
+			usual := configOf(Database{Pool: w.pool})
+			slow := usual
+			slow.oneByOne = []string{"tokens", "events", "disks"}
+			var want []string
 			for _, q := range queries {
-				before = append(before, w.answer(q))
+				answer, _ := w.answer(slow, q)
+				want = append(want, answer)
 			}
-			same(t, w.pack() > 650, "true")
-			for i, q := range queries {
-				sameLines(t, w.answer(q), before[i])
+			compare := func() {
+				t.Helper()
+				anySummed := false
+				for i, q := range queries {
+					answer, summed := w.answer(usual, q)
+					sameLines(t, answer, want[i])
+					anySummed = anySummed || summed
+				}
+				same(t, anySummed, "true")
 			}
+			compare()
+			same(t, w.pack() > 800, "true")
+			compare()
 		})
 	}
 }

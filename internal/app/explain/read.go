@@ -218,7 +218,7 @@ func (r *reader) readUsage(ctx context.Context, db machine.DB, d *source, bounds
 	if err := r.selectItems(ctx, db, d, bounds); err != nil {
 		return err
 	}
-	if err := d.readItems(ctx, db, r.Customers, bounds, r.cancelled, fixed, r.levels); err != nil {
+	if err := d.readItems(ctx, db, r.Customers, bounds, r.cancelled, fixed, ledger.Names(r.levels, r.config.oneByOne)); err != nil {
 		return err
 	}
 	for _, i := range d.items { // a tenant may have had this customer only then

@@ -18,6 +18,8 @@ var (
 	seriesSQL string
 	//go:embed sql/packs.sql
 	packsSQL string
+	//go:embed sql/bundles.sql
+	bundlesSQL string
 	//go:embed sql/summed.sql
 	summedSQL string
 	//go:embed sql/items.sql

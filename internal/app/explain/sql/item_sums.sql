@@ -9,14 +9,12 @@
      GROUP BY exporter, mode, customer, meter, feature, kind, tenant_key, fate, dimensions, width_bucket(at, $2),
               date_bin('1 hour', at, '2000-01-01Z'), width_bucket(first_attempt_at, $7::timestamptz[])
      UNION ALL
-    SELECT exporter COLLATE "default", mode, customer,
-           coalesce(shared_payload ->> 'meter',
-                    (SELECT rule ->> 'meter'
-                       FROM weir.feature_rule(exporter, shared_payload ->> 'feature', mapping_version, mapping_id, attempted_from)), ''),
-           coalesce(shared_payload ->> 'feature', ''),
+    SELECT exporter, mode, customer,
+           coalesce(meter, (SELECT rule ->> 'meter' FROM weir.feature_rule(exporter, k.feature, mapping_version, mapping_id, attempted_from)), ''),
+           coalesce(feature, ''),
            CASE WHEN subject_kind IN ('window', 'window_copy') THEN subject_kind ELSE 'own' END, tenant_key, '',
-           shared_payload -> 'dimensions', used_from, used_until, attempted_from, items, items, total, NULL, true
-      FROM summed
+           dimensions, used_from, used_until, attempted_from, items, items, total, NULL, true
+      FROM summed k
 )
 SELECT exporter, mode, customer, meter, feature, kind, min(at), NULL, tenant_key, fate, min(attempted), sum(items)::bigint,
        sum(readable)::bigint, coalesce(sum(total), 0), max(last), coalesce((max(latest))[3], 0), bool_or(summed)

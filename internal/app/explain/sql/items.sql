@@ -1,27 +1,13 @@
--- Follows a list "unpacked" of packs. Has the items of the customers $1 whose usage lies between the bounds $2. $3 has the
--- identifiers of the cancelled ones. It reads those packs. Of weir.outbox, it reads what was enqueued in the spans with the
--- starts $4 and the ends $5, by outbox_customer_idx, and the items with the ids $6.
+-- Follows a list "unpacked" of packs, and a list "unbundled" of other items. Has those of their items that are the usage of
+-- the customers $1 between the bounds $2. $3 has the identifiers of the cancelled ones.
 --
 -- A payload may contain anything, so no text is cast before it has matched. An item without a time that can be read is placed
 -- where it was enqueued, and has no value. The items of windows are weir's own and many, so they get a cheaper test.
-, live AS (
-    SELECT o.*
-      FROM unnest($4::timestamptz[], $5::timestamptz[]) span (since, until), LATERAL (
-           SELECT *
-             FROM weir.outbox o
-            WHERE (o.subject_kind = 'adjustment' OR o.payload ? 'customer')
-              AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END)
-                  = ANY (ARRAY(SELECT hashtext(c) FROM unnest($1::text[]) c))
-              AND o.inserted_at >= span.since AND o.inserted_at < span.until
-           OFFSET 0) o
-     UNION ALL
-    SELECT o.*
-      FROM unnest($6::bigint[]) i (id), LATERAL (SELECT * FROM weir.outbox WHERE id = i.id OFFSET 0) o
-     WHERE width_bucket(o.inserted_at, $4) = width_bucket(o.inserted_at, $5) -- it is in none of the spans
-), stored AS (
+, stored AS (
     SELECT o.id, o.exporter, o.mode, o.tenant_key, o.subject_kind, o.subject_ref, o.mapping_version, o.payload, o.inserted_at,
            o.identity, d.state, d.open, d.mapping_id, d.first_attempt_at, d.abandoned_at, d.quarantine_reason, false AS packed
-      FROM live o, LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
+      FROM unbundled i, LATERAL (SELECT * FROM weir.outbox WHERE id = i.id OFFSET 0) o,
+           LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
      UNION ALL
     SELECT o.*
       FROM unpacked k, LATERAL (
@@ -49,6 +35,7 @@
            coalesce(o.payload ->> 'feature', '') COLLATE "C" AS feature, o.tenant_key, m.at,
            CASE WHEN m.value IS NOT NULL THEN m.value
                 WHEN o.at IS NOT NULL AND (o.subject_kind = 'window' AND ltrim(o.payload ->> 'value', '0123456789.-') = ''
+                                           OR ltrim(o.payload ->> 'value', '0123456789') = '' AND octet_length(o.payload ->> 'value') BETWEEN 1 AND 30
                                            OR o.payload ->> 'value' COLLATE "C" ~ '^-?[0-9]{1,30}(?:[.][0-9]{1,30})?(?:[eE][-+]?[0-9]{1,2})?$')
                 THEN (o.payload ->> 'value')::numeric END AS value,
            o.payload -> 'dimensions' AS dimensions,

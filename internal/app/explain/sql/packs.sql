@@ -3,7 +3,8 @@
 WITH packs AS MATERIALIZED (
     SELECT k.*
       FROM (SELECT DISTINCT unnest($1::text[])) c (name), LATERAL (
-           SELECT id, leader, exporter, mode, customer, tenant_key, subject_kind, mapping_version, mapping_id, shared_payload,
+           SELECT id, leader, exporter, mode, customer, tenant_key, subject_kind, mapping_version, mapping_id,
+                  shared_payload ->> 'meter' AS meter, shared_payload ->> 'feature' AS feature, shared_payload -> 'dimensions' AS dimensions,
                   items, total, used_from, used_until, least(inserted_from, accepted_from) AS attempted_from, accepted_until,
                   own_payloads IS NULL AS alike
              FROM weir.packs
