@@ -280,7 +280,11 @@ func wrongBills(lines []store.Stored) (bills []wrongBill) {
 		bills[i].lines++
 		bills[i].note = cmp.Or(bills[i].note, l.PolicyNote)
 		bills[i].aboveLimit = bills[i].aboveLimit || strings.HasSuffix(l.PolicyNote, settle.AboveLimit)
-		bills[i].lacks = bills[i].lacks.Add(l.Open())
+		open := l.Open()
+		if of.fault == verdict.BilledTwice && open.Equal(l.Lacks) { // the line may also lack usage, which the other price bills
+			open = l.Twice().Neg()
+		}
+		bills[i].lacks = bills[i].lacks.Add(open)
 	}
 	return bills
 }

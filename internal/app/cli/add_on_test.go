@@ -73,6 +73,41 @@ func TestSecondPriceIsAnsweredAfterARenewal(t *testing.T) {
 	})
 }
 
+// 40 tokens are sent in the first minutes of a second price, before a relay knows of it. 30,000 more are held.
+func TestFirstMinutesOfASecondPriceWaitForTheAnswer(t *testing.T) {
+	pgtest.Long(t)
+	for name, meant := range map[string]bool{"an add-on": true, "a slip": false} {
+		t.Run(name, func(t *testing.T) {
+			d := newInvoicedDay(t, sandbox.Readings{})
+			d.configure("usage: {" + readmeMeters + "}")
+			sub := d.subscribe(0, "c", "flexible", "tokens")
+			d.enqueueTokens(21*time.Hour+2*time.Minute, "c", 40)
+			d.sendAt(21 * time.Hour)
+			item := d.ask(21*time.Hour, http.MethodPost, "/v1/subscription_items", "subscription="+sub.ID+"&price="+d.price("tokens"))
+			d.enqueueTokens(22*time.Hour, "c", 30000)
+			d.db.Exec(t, relistSQL)
+			d.work()
+			d.compareNow()
+			if asked := d.problemsOf("invoice.billed_twice"); asked != nil {
+				t.Errorf("before the answer: %+v", asked)
+			}
+			if meant {
+				d.sayBothAreMeant()
+				d.release()
+				d.asksNothing()
+				d.invoiced("c[{40} {40}] c[{30000} {30000}]")
+				return
+			}
+			d.ask(time.Since(d.zero)-time.Minute, http.MethodDelete, "/v1/subscription_items/"+item.ID+"?proration_behavior=none", "")
+			d.release()
+			if asked := d.problemsOf("invoice.billed_twice"); len(asked) != 1 || asked[0].Amount != "40" {
+				t.Errorf("want a refund of 40, got %+v", asked)
+			}
+			d.invoiced("c[{40} {40}] c[{30000}]")
+		})
+	}
+}
+
 const tokenPrice = "currency=usd&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&" +
 	"recurring[meter]=mtr_test_tokens"
 

@@ -54,6 +54,10 @@ type Verdict struct {
 	NoRemainder bool
 	// WasHeld means that a person is asked, and that no setting would have the rest written off.
 	WasHeld bool
+	// Owes is what held usage would have cost, if a person is asked about it and its price is known.
+	Owes Money
+	// Covered is the part of the free usage that a carry at a higher price pays for: see held.go.
+	Covered decimal.Decimal
 	// Elsewhere is the part of the write-off that another line bills.
 	Elsewhere decimal.Decimal
 	// With has the indexes of the later debts that the items of this carry settle too. Record them all at once.
@@ -72,6 +76,9 @@ func (v Verdict) Why() string {
 	var parts []string
 	if why := v.Obstacle.shown(); why != "" {
 		parts = append(parts, why)
+	}
+	if v.Owes.Currency != "" {
+		parts = append(parts, "the customer owes "+v.Owes.String()+" for it, before tax")
 	}
 	if v.OnlyAboveLimit {
 		parts = append(parts, AboveLimit)

@@ -68,6 +68,9 @@ func (s *settlement) decide() (State, Obstacle) {
 	d := s.debt
 
 	// 1. Some obstacles let the policy do nothing at all.
+	if d.Findings.BothMayBeMeant { // however long its held usage stays unsent
+		return Waiting, bothMayBeMeant
+	}
 	obstacle := worst(s.causeObstacle(), worst(s.obstacles...))
 	if obstacle == belowZero && s.owed.IsNegative() && s.policy.Limit.Valid {
 		return s.askForRefund(Obstacle{})
@@ -238,6 +241,9 @@ func (s *settlement) settleOwed(obstacle Obstacle) (State, Obstacle) {
 	if state == Asking && s.owed.IsNegative() {
 		return s.askForRefund(obstacle)
 	}
+	if state == Asking {
+		s.verdict.Owes = s.heldWorth()
+	}
 	return s.conclude(state, obstacle)
 }
 
@@ -338,6 +344,8 @@ func (s *settlement) carry(amount decimal.Decimal) Obstacle {
 		return s.carry(rest)
 	case own.hasOtherBalance(open):
 		return otherBalance(own)
+	case s.carryWorth(rest):
+		return Obstacle{}
 	default:
 		return costsMore(own.money(own.Adds(amount)), open.money(open.AddsAtMost(amount.Sub(split.Free))))
 	}
@@ -424,11 +432,6 @@ func (s *settlement) mayWriteOff() bool {
 	default:
 		return s.withinLimit() || s.withinAmount()
 	}
-}
-
-// lostByHold reports whether the usage may have missed its line only because weir held it.
-func (s *settlement) lostByHold() bool {
-	return s.debt.Findings.Held && s.debt.Cause.Rule().Choice == Late
 }
 
 // withinLimit reports whether the customer owes a remainder, and the period stays within the limit if that is written

@@ -32,6 +32,7 @@
 //	remainder.go what the limit for write-offs covers
 //	bound.go     how much of a debt is free, and how much the open line may bill
 //	proceeds.go  what a carry has brought in; it decides nothing
+//	held.go      usage that is late because weir has held it
 //	refund.go    a credit that no line can take
 //	reversal.go  when a decision is taken back; amends.go, when an invoiced carry has cost too much
 //

@@ -85,6 +85,9 @@ type Findings struct {
 	Unsent        bool // some of its items are still to be sent
 	BeforeUpgrade bool // its period was invoiced under a release that didn't settle gaps and void lines
 
+	// BothMayBeMeant means that two prices bill some of the usage, and nobody has yet answered whether they should.
+	BothMayBeMeant bool
+
 	// These are known once the debt was read anew, together with Debt.Own.
 	DatabasesUncompared bool      // there are several databases, and the line was compared with only one
 	Restored            bool      // a database was restored or has failed over since the usage
@@ -278,6 +281,9 @@ func (d *Debt) roundObstacles() (all []Obstacle) {
 			Why: "the events of its time aren't read yet",
 		})
 	}
+	if found.BothMayBeMeant {
+		all = append(all, bothMayBeMeant)
+	}
 	if found.Unsent {
 		all = append(all, Obstacle{
 			Name: "unsent", Effect: SkipsRound, Quiet: true,
@@ -326,6 +332,11 @@ var (
 	billedNext = Obstacle{
 		Name: "billed_next", Effect: AwaitsProvider, Refuses: true,
 		Why: "the next invoice of another subscription has this usage, so don't bill it by hand",
+	}
+	// An add-on's first minutes were sent before weir could know of it. They are owed twice if it is meant.
+	bothMayBeMeant = Obstacle{
+		Name: "both_may_be_meant", Effect: AwaitsProvider, Refuses: true,
+		Why: "weir status asks whether both prices are meant, so refund nothing before that is answered",
 	}
 	carriedTogether = Obstacle{
 		Name: "carried_together", Effect: SkipsRound, Quiet: true,

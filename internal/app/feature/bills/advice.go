@@ -24,7 +24,8 @@ func causeAdvice(code verdict.Code) string {
 	case verdict.Unsent, verdict.Quarantined, verdict.Rejected, verdict.Uncertain, verdict.Held:
 		return "Some usage hasn't been accepted: fix what weir status names. Once it is sent, it can be carried forward."
 	case "billed_twice":
-		return "Two prices bill the same usage: correct the subscription and the bill, and write the difference off."
+		return "Two prices bill the same usage. If weir status asks whether both are meant, answer that first. If they aren't, " +
+			"correct the subscription and the bill, and write the difference off."
 	case "no_price", "no_subscription":
 		return "No price bills some usage: correct the subscription and the bill, and write the difference off. If it is a " +
 			"free tier's, weir status shows the setting that says so."

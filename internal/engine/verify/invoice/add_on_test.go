@@ -210,3 +210,59 @@ func TestPolicyWritesOffNothingThatWasHeld(t *testing.T) {
 		})
 	}
 }
+
+// The price is 1 cent until the renewal, and 2 cents from then on.
+func TestHeldUsageIsRepaidAtItsOwnPrice(t *testing.T) {
+	pgtest.Long(t)
+	for name, tt := range map[string]struct {
+		held       bool
+		correction string
+		books      books
+		cents      int64
+	}{
+		"it was held":        {held: true, books: books{Free: 15000}, cents: 31000},
+		"and then corrected": {held: true, correction: "-10000", books: books{Free: 10000}, cents: 21000},
+		"it was simply late": {books: books{Asked: 30000}, cents: 1000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newKept(t)
+			sub := r.subscribe("tokens", oneCent, "")
+			r.use("1000", hour)
+			r.reprice(sub, day+2*hour, twoCents, "")
+			if tt.held {
+				r.sendHeld("30000", 23*hour, day+4*hour)
+			} else {
+				r.send("30000", 23*hour, day+4*hour)
+			}
+			r.settle(fullKey)
+			if tt.correction != "" {
+				r.send(tt.correction, 23*hour, present)
+			}
+			r.settle(fullKey)
+			r.hasBooks(tt.books)
+			r.pays(tt.cents)
+		})
+	}
+}
+
+func TestHeldUsageThatNoLineCanTakeIsNamedInCents(t *testing.T) {
+	pgtest.Long(t)
+	for meter, want := range map[string]string{"tokens": "owes 3400 cents (USD)", "seats": "owes 1400 cents (USD)"} {
+		t.Run(meter, func(t *testing.T) {
+			r := newKept(t)
+			sub := r.subscribe(meter, twoCents, "")
+			r.use("1000", hour)
+			if meter == "tokens" { // seats is a last value
+				r.cancelNow(sub, 5*hour, "invoice_now=true")
+			}
+			r.sendHeld("1700", 4*hour, day+4*hour)
+			r.settle(fullKey)
+			if lines := r.differences(); len(lines) != 1 || !strings.Contains(lines[0].PolicyNote, want) {
+				t.Errorf("want one line that says %q, got %+v", want, lines)
+			}
+			r.writeOff("billed_by_hand", map[string]string{"tokens": "1700 late", "seats": "700 late"}[meter])
+			r.settle(fullKey)
+			r.unsettled()
+		})
+	}
+}

@@ -135,7 +135,10 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 	if !made.Amends.IsZero() {
 		parts = append(parts, fmt.Sprintf("the customer is owed %s for that", made.Amends))
 	}
-	if free := made.Free.Sub(made.Amends); !free.IsZero() {
+	if !v.Covered.IsZero() {
+		parts = append(parts, fmt.Sprintf("weir has held it and the price has risen, so the carry pays for %s more", v.Covered))
+	}
+	if free := made.Free.Sub(made.Amends).Sub(v.Covered); !free.IsZero() {
 		parts = append(parts, fmt.Sprintf("%s is free: it would have cost nothing in its own period", free))
 	}
 	if !v.Elsewhere.IsZero() {

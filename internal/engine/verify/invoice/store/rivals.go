@@ -82,3 +82,13 @@ func (s *Stored) Charged() decimal.Decimal {
 	}
 	return total
 }
+
+// Twice returns how much of what the line bills another line has billed too.
+func (s *Stored) Twice() (total decimal.Decimal) {
+	for _, c := range s.Causes {
+		if c.Code == verdict.BilledTwice {
+			total = total.Add(c.Quantity)
+		}
+	}
+	return total
+}

@@ -80,7 +80,7 @@ const (
 
 	correctedMax   Code = "corrected_max"
 	customerGone   Code = "customer_deleted"
-	billedTwice    Code = "billed_twice"
+	BilledTwice    Code = "billed_twice"
 	onDraft        Code = "draft"
 	onVoid         Code = "void"
 	lostCredit     Code = "credit"

@@ -84,7 +84,7 @@ func (s *Sheet) judgeOverlaps(ask AskTerms, intended IsIntended) {
 			t.Expected.Decimal = t.Expected.Decimal.Sub(amount)
 			t.Difference = decimal.NewNullDecimal(t.Difference.Decimal.Add(amount))
 			t.Causes = append(t.Causes, Cause{
-				Code: billedTwice, Quantity: amount, Why: "billed by a line of invoice " + o.earlier.Invoice + " too",
+				Code: BilledTwice, Quantity: amount, Why: "billed by a line of invoice " + o.earlier.Invoice + " too",
 			})
 			t.Facts.Twins = append(t.Facts.Twins, o.earlier.Key())
 		}

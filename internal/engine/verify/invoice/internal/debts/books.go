@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/progress"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
@@ -44,9 +45,24 @@ func Read(ctx context.Context, c *scope.Config, saved *progress.Progress, of ver
 		if !d.Lined || s.Facts.Line.Void {
 			d.Findings.BeforeUpgrade = saved.Predates(cmp.Or(d.Closes, now))
 		}
+		if s.Unsettled && s.HasCause(verdict.BilledTwice) {
+			if d.Findings.BothMayBeMeant, err = asksAboutOverlap(ctx, c, of); err != nil {
+				return nil, err
+			}
+		}
 		b.Debts = append(b.Debts, d)
 	}
 	return b, nil
+}
+
+// asksAboutOverlap reports whether a person has yet to say if two prices of an account are meant.
+func asksAboutOverlap(ctx context.Context, c *scope.Config, of verdict.Account) (bool, error) {
+	states, err := periods.States(ctx, c.DB)
+	asks := func(o periods.Overlap) bool {
+		doubled := slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return d.Event == of.Meter })
+		return o.Customer == of.Customer && doubled && o.NeedsAnswer() && !o.Over
+	}
+	return slices.ContainsFunc(states, func(s periods.State) bool { return s.Lane == c.Lane && slices.ContainsFunc(s.Overlaps, asks) }), err
 }
 
 // OpenFor returns the line that would bill a carry of a debt, or nil if the provider wasn't asked.

@@ -167,7 +167,7 @@ func (r *rivalry) owedElsewhere(d *settle.Debt) decimal.Decimal {
 // mayBeCharged reports whether usage that the line owes may have been carried from a rival's line, or billed by hand.
 func (r *rivalry) mayBeCharged() bool {
 	for o, shared := range r.shared {
-		if o.Charged().GreaterThan(o.Lacks.Sub(shared)) {
+		if o.Charged().GreaterThan(o.Lacks.Add(o.Twice()).Sub(shared)) {
 			return true
 		}
 	}
