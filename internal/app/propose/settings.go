@@ -39,9 +39,14 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 		}
 		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
 	}
-	choices := Flags("unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced, "dropped", p.Dropped, "void", p.Void)
+	var usual string
+	if len(now.Usage.Meters) == 0 && !slices.ContainsFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "unbilled" }) {
+		usual = smallAmounts
+	}
+	choices := Flags("unprorated", cmp.Or(p.Unprorated, usual), "uninvoiced", cmp.Or(p.Uninvoiced, usual),
+		"dropped", cmp.Or(p.Dropped, usual), "late", usual, "void", p.Void)
 	for pair := range slices.Chunk(choices, 2) {
-		unbilled := entry(usage, "unbilled", "What becomes of usage that you have Stripe drop: waive, carry or ask.")
+		unbilled := entry(usage, "unbilled", "What becomes of usage that no invoice can take: waive, carry or ask. Amounts are cents.")
 		set(unbilled, pair[0], pair[1], "")
 	}
 	from := slices.IndexFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "customers_from" })
@@ -75,6 +80,9 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	return comments + text, err
 }
 
+// smallAmounts is the standing answer of a new installation: less than $5 isn't worth a person's time.
+const smallAmounts = "waive up to 500"
+
 func encode(file *yaml.Node) (string, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
@@ -103,6 +111,9 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 		set(own, "shadow", "true", "count and compare, but send nothing until weir usage cutover")
 	}
 	aggregate := p.AggregateOf(m)
+	if p.OldJob == "no" && p.Since != "" {
+		set(own, "shadow", "false", "no other job has reported the existing rows")
+	}
 	if aggregate != "sum" {
 		set(own, "aggregate", aggregate, "")
 	}

@@ -83,7 +83,7 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
 		"`quantity` of late usage to write off if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
 	c.StringVar(&given.Unprorated, "unprorated", "",
-		"`choice` for usage that a change without proration drops: waive, carry or ask")
+		"`choice` for usage that a change without proration drops: waive, carry or ask (default: waive up to 500 cents)")
 	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")
 	c.StringVar(&given.Dropped, "dropped", "",
 		"`choice` for usage that a new price in classic mode drops, if it would cost more there: waive or ask")
@@ -162,7 +162,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	}
 	choose(&given.Unprorated, "change a price without proration", "carry")
 	choose(&given.Uninvoiced, "cancel a subscription without an invoice", "carry")
-	choose(&given.Dropped, "move a subscription in classic billing mode to a higher price", "")
+	choose(&given.Dropped, "move a subscription in classic billing mode to a higher price", "waive up to 0")
 	choose(&given.Void, "void an invoice", "")
 	p, err := s.plan(ctx, given)
 	if err != nil {
