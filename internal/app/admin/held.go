@@ -22,6 +22,8 @@ var heldReasons = []Reason{
 	{Code: "window_locked", Words: "The window is locked or can't be written", Mend: "The relay's log names the transaction, constraint or trigger: end or correct it."},
 	{Code: "item_exists", Words: "The outbox has the window's item already", Mend: "A table was restored: compare the window with its item in `weir explain TENANT`, run `weir usage write-off`, and then bill by hand only what the item lacks, unless somebody has done so."},
 	{Code: "two_ways", Words: "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table", Mend: mendTwoWays},
+	{Code: "reported_before", Words: "Another job may have reported the rows that `since` bills, and the provider's sums can't show that", Mend: mendReportedBefore},
+	{Code: "meter_question", Words: "The meter's settings would bill it wrongly", Mend: "Answer the question about the meter in `weir status`."},
 	{Code: "future", Words: "A peak or a level is dated in the future", Mend: mendFuture},
 	{Code: "tenant_shared", Words: "Another database has the tenant too", Mend: "Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both."},
 	{Code: "tenant_moved", Words: "The tenant has moved, and this usage hasn't", Mend: "Repeat `weir usage move`. `weir doctor` names the tenant."},
@@ -33,7 +35,7 @@ var heldReasons = []Reason{
 // heldWithOwnRemedy are the reasons whose fix already has a write-off, and those for which it is no remedy.
 var heldWithOwnRemedy = []string{
 	"unknown_meter", "invalid", "max_series", "late_edge", "mixed_dimensions", "tenant_key_invalid", "item_exists",
-	"item_locked", "item_refused", "window_locked", "two_ways", "future",
+	"item_locked", "item_refused", "window_locked", "two_ways", "reported_before", "meter_question", "future",
 	"tenant_shared", "tenant_moved", "tenant_unchecked", "name_unchecked", "same_name",
 }
 
@@ -49,6 +51,9 @@ const mendUnchecked = "If this lasts, start a relay of the first database, and s
 const mendFuture = "If its time is right, weir sends it then. Otherwise check the producer's clock, and drop it with " +
 	"`weir usage write-off`, and with --tenant if others are right. For a maximum of the current billing period, run " +
 	"`weir usage correct` instead, with the row's time from weir.usage. Then record the present values or keys again."
+
+const mendReportedBefore = "If nobody has, give the meter `shadow: false`, and restart the relays: weir bills them. If another " +
+	"job has, stop it, and run `weir usage write-off`: weir then bills only further usage, and of a peak what exceeds this."
 
 const mendTwoWays = "If they are the same events, stop one of the two ways, and then run " +
 	"`weir usage settle --why two_ways --meter METER --events same`: weir drops the copies, and takes back those that it has sent. " +

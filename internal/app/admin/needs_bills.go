@@ -180,7 +180,7 @@ func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
 	unread := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == "payers.view" })
 	asked := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == config.MeterQuestion && p.Meter == first.Meter })
 	switch {
-	case why.Code == "unknown_meter" && asked >= 0:
+	case (why.Code == "unknown_meter" || why.Code == "meter_question") && asked >= 0:
 		n.Fix = s.Problems[asked].Fix + "."
 	case why.Code == "no_customer" && unread >= 0:
 		n.Fix = "weir can't read the customers, so the tenant may have one: " + s.Problems[unread].Fix + "."

@@ -154,6 +154,8 @@ var problemTitles = map[string]string{
 	"usage.no_meters":   "No relay counts raw usage",
 	"trouble.counting":  "A relay can't count usage",
 	"usage.levels_held": "No relay has the meter of these levels",
+	"usage.same_key":    "Keys have levels in two series",
+	"meters.question":   "A meter's settings would bill it wrongly",
 	"usage.source":      "A source of usage can't be counted",
 	unbilled.DriftCode:  unbilled.DriftWords,
 	"tables.unpriced":   "Rows lack the price that they look up",

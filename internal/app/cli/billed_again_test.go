@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -103,4 +106,53 @@ func TestRestOfAPartlyBilledHourIsNamedAfterAReinstall(t *testing.T) {
 	s.run("run", "--once")
 	s.run("status").wants(exitOK, "Stripe lacks 250 `tokens`")
 	s.invoicedAtTheMonthsEnd("a[{400}]")
+}
+
+// A table has a peak of 8 from before weir followed it. In the next period it has one of 3.
+func TestPeakOfExistingRowsIsBilledOnce(t *testing.T) {
+	pgtest.Long(t)
+	const settings = `usage:
+  meters: {seats: {aggregate: max, repeat: false, carry_forward: true, write_off_up_to: 1%s}}
+  tables: {calls: {tenant: account, at: at, meters: {seats: {value: tokens, %s}}}}`
+	for name, c := range map[string]struct {
+		oldJob         bool
+		before, answer string
+		want           string
+	}{
+		"another job has reported it in another hour": {oldJob: true, want: "c[{8}] c[{3}]"},
+		"nobody has":                  {answer: ", shadow: false", want: "c[{0}] c[{11}]"},
+		"the settings say so at once": {before: ", shadow: false", want: "c[{8}] c[{3}]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newInvoicedDay(t, sandbox.Readings{})
+			d.subscribe(0, "c", "classic", "seats")
+			d.db.Exec(t, keyedCalls)
+			d.db.Exec(t, `INSERT INTO calls (account, tokens, at) VALUES ('cus_c', 8, $1)`, d.zero.Add(time.Hour))
+			if c.oldJob {
+				d.ask(4*time.Hour, http.MethodPost, "/v1/billing/meter_events", "event_name=seats&payload[stripe_customer_id]=cus_c&payload[value]=8")
+			}
+			d.configure(fmt.Sprintf(settings, c.before, sinceField(d.zero)))
+			d.run("migrate", "up").wants(exitOK)
+			d.sendAt(8 * time.Hour)
+			d.compareNow()
+			if asked := d.problemsOf("held.reported_before"); (len(asked) == 1) != (c.before == "") {
+				t.Errorf("the questions are %+v", asked)
+			}
+
+			if c.oldJob {
+				var preview struct{ Token string }
+				writeOff := []string{"usage", "write-off", "--held", "reported_before"}
+				d.run(append(writeOff, "--json")...).json(&preview)
+				d.run(append(writeOff, "--yes", "--token", preview.Token, "--reason", "the cron job has reported it")...).wants(exitOK)
+			}
+			d.configure(fmt.Sprintf(settings, c.before+c.answer, sinceField(d.zero)))
+			d.db.Exec(t, `INSERT INTO calls (account, tokens) VALUES ('cus_c', 3)`)
+			d.sendAt(time.Since(d.zero))
+			d.compareNow()
+			if asked := d.problemsOf("held.reported_before"); asked != nil {
+				t.Errorf("after the answer: %+v", asked)
+			}
+			d.invoiced(c.want)
+		})
+	}
 }

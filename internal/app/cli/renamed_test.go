@@ -61,7 +61,7 @@ func (r *redeployed) renameUnseen() {
 }
 
 // Under a new name, nobody would send the old lane's corrections, or miss its usage on an invoice.
-func TestRenamedLaneIsRefused(t *testing.T) {
+func TestMetersOfARenamedLaneKeepTheOldOne(t *testing.T) {
 	pgtest.Long(t)
 	r := newRedeployed(t)
 	r.subscribe(0, "c", "classic", "seats")
@@ -81,7 +81,7 @@ func TestRenamedLaneIsRefused(t *testing.T) {
 	r.seats(2*time.Hour, "seats", 8)
 	r.use(time.Hour, "c", "tokens", -40)
 	for range 2 {
-		r.run("run", "--once").wants(exitFailed, "can't be renamed", `"lane: stripe"`)
+		r.keepsItsMeters("Keep a lane named stripe", `"lane: stripe"`)
 	}
 	r.deployBoth(named("billing").usage)
 	r.keepsItsMeters("has the same account", `"lane: stripe"`)
@@ -114,12 +114,16 @@ func TestRenamedLaneOfOutboxRowsNeedsTheOldOne(t *testing.T) {
 	r.deploy(oneLane{"billing", ownKey, ""})
 	enqueue("billing")
 	for range 2 {
-		r.run("run", "--once").wants(exitFailed, "can't be renamed", "keep both")
+		r.run("run", "--once").wants(exitOK)
+		r.run("doctor", "--offline").wants(exitFindings, "Name the lane stripe again", "keep both")
 	}
-	r.has("pending", `SELECT state::text FROM weir.deliveries WHERE exporter = 'billing'`)
+	r.has("accepted", `SELECT state::text FROM weir.deliveries WHERE exporter = 'billing'`)
 
 	r.deployBoth("")
 	r.work()
+	if asked := r.problemsOf("unchecked.lane_name"); asked != nil {
+		t.Errorf("after the answer: %+v", asked)
+	}
 	r.invoiced("c[{100}]")
 	r.run("invoices").wants(exitOK)
 }
@@ -220,7 +224,7 @@ func TestPeakStartsFromZeroInAnotherAccount(t *testing.T) {
 	}
 }
 
-// If a rename isn't refused, the line has what the lane has sent under both names,
+// If an earlier release has run the new name, the line has what the lane has sent under both names,
 // and a level adds up all of the customer's tenants.
 func TestRenamedLaneKeepsSumsAndLevels(t *testing.T) {
 	pgtest.Long(t)

@@ -24,8 +24,7 @@ func TestSettingsAreCheckedOncePostgresAnswers(t *testing.T) {
 	}{
 		"the same settings": {next: usual},
 		"a renamed lane": {
-			next:    oneLane{"billing", ownKey, "meters: {seats: " + fmt.Sprintf(peak, "billing") + "}"},
-			refusal: "can't be renamed",
+			next: oneLane{"billing", ownKey, "meters: {seats: " + fmt.Sprintf(peak, "billing") + "}"},
 		},
 		"a second peak": {
 			next: oneLane{"stripe", ownKey, fmt.Sprintf("meters: {seats: %[1]s, people: %[1]s}", fmt.Sprintf(peak, "stripe"))},

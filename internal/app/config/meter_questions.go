@@ -3,8 +3,6 @@ package config
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/health"
@@ -16,12 +14,8 @@ import (
 // stored rule, and a new one's usage waits. All other meters go on.
 const MeterQuestion = "meters.question"
 
-// ErrMeters is wrapped by the error for settings with which a meter couldn't keep its rule either. Test with errors.Is.
-var ErrMeters = errors.New("usage.meters could bill wrongly")
-
-// MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each.
-//
-// Errors: ErrMeters.
+// MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each. It is Unbilled
+// if the meter can't keep its stored rule either, so that relays must hold its usage.
 func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []health.Problem, _ error) {
 	if len(c.Usage.Meters) == 0 {
 		return nil, nil
@@ -39,28 +33,28 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []he
 		if err != nil {
 			return nil, err
 		}
-		shared, err := c.sharedLevel(name, stored)
-		if err != nil {
-			return nil, err
-		}
+		shared := c.sharedLevel(name, stored)
 		d := cmp.Or(c.lostLine(name, stored), levels, moved, c.undecided(name, stored), shared, c.secondPeak(name, stored))
 		if d == nil {
 			continue
 		}
+		holds := moved != nil && moved.holds || shared != nil && shared.holds
 		_, known := stored[name]
 		meanwhile := "Its usage waits"
-		if known {
+		if known && !holds {
 			meanwhile = "It keeps its stored rule"
 		}
 		p := health.New(MeterQuestion, health.Warn, d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
 		p.Meter = name
 		p.Broken = true
+		p.Unbilled = holds
 		all = append(all, p)
 	}
 	return all, nil
 }
 
 // doubt is what looks wrong in a meter's settings, and the answers to that.
-type doubt struct{ text, fix string }
-
-func (d *doubt) refusal() error { return fmt.Errorf("%w: %s. %s", ErrMeters, d.text, d.fix) }
+type doubt struct {
+	text, fix string
+	holds     bool // the stored rule would bill wrongly too
+}

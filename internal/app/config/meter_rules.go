@@ -82,22 +82,23 @@ func (c *Config) endsLevels(ctx context.Context, db store.Queryer, name string, 
 }
 
 // movedMeter doubts another lane of the same account, and for last values another provider or account: each would bill
-// the level of the current period. If the meter's own lane leads there now, it can't keep its rule.
+// the level of the current period. If the meter's own lane leads there now, it can't keep its rule, so its usage waits.
 func (c *Config) movedMeter(ctx context.Context, db store.Queryer, name string, stored map[string]count.Meter) (*doubt, error) {
 	m := c.Usage.Meters[name]
 	was, known := stored[name]
 	_, kept := c.Lanes[was.Lane]
 	account := c.Account(m.Lane).ID
-	if known && kept && was.Lane != m.Lane {
-		stays, err := count.StaysInAccount(ctx, db, name, m.Lane, account)
+	if known && was.Lane != m.Lane {
+		// All meters of a renamed lane keep it, so that taking the name back is the whole answer.
+		stays, err := count.StaysInAccount(ctx, db, name, m.Lane, account, !kept)
 		if err != nil {
 			return nil, err
 		}
 		if stays {
 			return &doubt{
-				text: fmt.Sprintf("the meter %s has billed through lane %s, which also sends its corrections and checks its invoices, "+
+				text: fmt.Sprintf("the meter %s is billed through lane %s, which also sends its corrections and checks its invoices, "+
 					"and lane %s has the same account", name, was.Lane, m.Lane),
-				fix: fmt.Sprintf(`Give the meter "lane: %s" again`, was.Lane),
+				fix: fmt.Sprintf(`Keep a lane named %s, and give the meter "lane: %[1]s" again`, was.Lane),
 			}, nil
 		}
 	}
@@ -113,15 +114,13 @@ func (c *Config) movedMeter(ctx context.Context, db store.Queryer, name string, 
 		fix: fmt.Sprintf(`Keep "lane: %s", and that lane's account. To move the meter, add the new way as a lane of its own, `+
 			`and see weir usage cutover --help`, was.Lane),
 	}
-	if was.Lane == m.Lane {
-		return nil, d.refusal()
-	}
+	d.holds = was.Lane == m.Lane
 	return d, nil
 }
 
 // sharedLevel doubts a meter that joins another at a provider's meter, if one of them is a last value: that keeps one
-// value for a customer. If both are stored so, neither has a rule to keep.
-func (c *Config) sharedLevel(name string, stored map[string]count.Meter) (*doubt, error) {
+// value for a customer. If both are stored so, neither has a rule to keep, so their usage waits.
+func (c *Config) sharedLevel(name string, stored map[string]count.Meter) *doubt {
 	m := c.Usage.Meters[name]
 	for other, o := range sorted.Map(c.Usage.Meters) {
 		shares := other != name && o.Lane == m.Lane && c.Event(other) == c.Event(name)
@@ -133,13 +132,14 @@ func (c *Config) sharedLevel(name string, stored map[string]count.Meter) (*doubt
 			fix:  "Give each its own event, or record both under one meter, with a dimension if they add up",
 		}
 		if !c.goesAsStored(name, stored) {
-			return d, nil
+			return d
 		}
 		if c.goesAsStored(other, stored) {
-			return nil, d.refusal()
+			d.holds = true
+			return d
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // goesAsStored reports whether a meter has the aggregate and the destination that are stored.

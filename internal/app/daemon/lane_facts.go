@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/home"
@@ -17,9 +15,9 @@ import (
 
 // This file fills weir.lane_facts, so that a new name in the settings doesn't pass for a new destination.
 
-// noteLanes returns a function that notes the facts, or refuses the lanes. Call it after the accounts are inspected,
+// noteLanes returns a function that notes the facts. Call it after the accounts are inspected,
 // and before anything is counted. A job notes new facts, since a key's account may be learnt later.
-func (w *work) noteLanes() (admit func(context.Context) error) {
+func (w *work) noteLanes() func(context.Context) error {
 	var noted []home.LaneFact
 	note := func(ctx context.Context) error {
 		facts := laneFacts(w.Settings, w.sending, w.doubts.meters())
@@ -35,17 +33,7 @@ func (w *work) noteLanes() (admit func(context.Context) error) {
 	w.jobs = append(w.jobs, job.Job{
 		Name: "lanes", Failure: "weir doesn't note where its lanes lead", First: time.Minute, Every: time.Minute, Run: note,
 	})
-	return func(ctx context.Context) error {
-		facts := laneFacts(w.Settings, w.sending, w.doubts.meters())
-		if len(facts) == 0 {
-			return nil
-		}
-		err := pgx.BeginFunc(ctx, w.Pool, func(tx pgx.Tx) error { return admitLanes(ctx, tx, w.Settings, facts) })
-		if err == nil {
-			noted = facts
-		}
-		return err
-	}
+	return note
 }
 
 // laneFacts returns what is known now about the lanes that carry usage, in a fixed order. Doubted meters leave no trace.

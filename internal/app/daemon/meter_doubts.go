@@ -2,11 +2,9 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
@@ -15,6 +13,7 @@ import (
 type meterDoubts struct {
 	mu    sync.Mutex
 	names []string // never changed, only replaced
+	held  []string // likewise: those of them whose usage must wait
 }
 
 func (d *meterDoubts) meters() []string {
@@ -23,20 +22,27 @@ func (d *meterDoubts) meters() []string {
 	return d.names
 }
 
+func (d *meterDoubts) heldMeters() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.held
+}
+
 // doubtMeters finds them: those with a question, and those that the provider's meter would bill wrongly.
 func (w *work) doubtMeters(ctx context.Context) error {
 	c := w.Settings
 	questions, err := c.MeterQuestions(ctx, w.Pool)
-	if errors.Is(err, config.ErrMeters) {
-		return refusedError{err}
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	w.doubts.mu.Lock()
 	defer w.doubts.mu.Unlock()
-	var names []string
+	var names, held []string
 	for _, q := range questions {
 		names = append(names, q.Meter)
+		if q.Unbilled {
+			held = append(held, q.Meter)
+		}
 		if !slices.Contains(w.doubts.names, q.Meter) {
 			w.log.Error(q.Text, "meter", q.Meter, "hint", q.Fix, "problem", q.Code)
 		}
@@ -51,5 +57,6 @@ func (w *work) doubtMeters(ctx context.Context) error {
 		}
 	}
 	w.doubts.names = names
+	w.doubts.held = held
 	return nil
 }

@@ -54,10 +54,11 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 	if len(c.Usage.Meters) > 0 {
 		plans := []count.Plan{{Relay: "weir test", Meters: describeMeters(c, nil)}}
 		counter := &count.Counter{Cutter: pass.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
+		counter.Answers = c.MeterAnswers
 		counter.Admit = func(ctx context.Context) ([]string, error) { // a test must not pass by other settings than its own
 			questions, err := c.MeterQuestions(ctx, db)
 			if len(questions) > 0 {
-				err = fmt.Errorf("%w: %s. %s", config.ErrMeters, questions[0].Text, questions[0].Fix)
+				err = fmt.Errorf("usage.meters could bill wrongly: %s. %s", questions[0].Text, questions[0].Fix)
 			}
 			return nil, err
 		}

@@ -44,6 +44,12 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 		err := w.doubtMeters(ctx)
 		return w.doubts.meters(), err
 	}
+	answers := c.MeterAnswers()
+	counter.Answers = func() store.Answers {
+		current := answers
+		current.Misdirected = w.doubts.heldMeters()
+		return current
+	}
 	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
 	counter.Moved = polled.moved
 	counter.Streamed = streamed

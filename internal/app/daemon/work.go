@@ -87,7 +87,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return nil, err
 	}
 	w.relay = r
-	admit := w.noteLanes()
+	noteLanes := w.noteLanes()
 	reconcilers, err := w.reconcile(registry)
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
-		err := w.pass(ctx, w.checkSchema, w.doubtMeters, s.refuseOtherRoute, admit)
+		err := w.pass(ctx, w.checkSchema, w.doubtMeters, s.refuseOtherRoute, noteLanes)
 		if ctx.Err() != nil && !s.with.Once {
 			return nil // nothing was begun
 		}

@@ -44,9 +44,6 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 	if err := checkVersion(ctx, db, log); err != nil {
 		return err
 	}
-	if _, err := c.MeterQuestions(ctx, db); errors.Is(err, config.ErrMeters) { // after other errors, the counter checks
-		return err
-	}
 	d := &Doctor{Config: c, Afterwards: afterwards, db: db, roles: roles{relay: role}}
 	d.logMissingGrants(ctx, log)
 	return nil

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -24,9 +23,6 @@ func (d *Doctor) usage(ctx context.Context) {
 	if len(missing) > 0 {
 		d.add(check, Fail, "GRANT them to the relay's role: see docs/operate/roles.md", "the role lacks %s", strings.Join(missing, ", "))
 		return
-	}
-	if _, err := d.Config.MeterQuestions(ctx, d.db); errors.Is(err, config.ErrMeters) { // the check health has the questions
-		d.add(check, Fail, "correct usage.meters: relays don't start with it", "%v", err)
 	}
 	d.series()
 	d.tables(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
@@ -29,6 +30,24 @@ func (in *Inspection) addHeldLevels(ctx context.Context, p report.Progress) erro
 		found.Subject = health.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		found.Since = &h.Since
 		found.Unbilled = h.Overdue
+	}
+	return err
+}
+
+// addMovedKeys asks what a key means that is in two series, once for each meter.
+func (in *Inspection) addMovedKeys(ctx context.Context) error {
+	all, err := count.ReadMovedKeys(ctx, in.DB)
+	for _, m := range all {
+		const fix = `Give the meter "same_key: moves" if a key's new level ends its earlier one, or "same_key: adds" if ` +
+			`both are owed, as for a replica. Then restart the relays`
+		p := in.Add("usage.same_key", health.Warn, fix,
+			"on meter %s, %s got a level under other dimensions while the earlier one went on, such as %q of tenant %q in %s. "+
+				"The earlier level isn't billed from then on, until you answer",
+			m.Meter, units.Plural(int(m.Keys), "key"), m.Key, m.Tenant, m.Dimensions)
+		p.Subject = health.Subject{Meter: m.Meter, Tenant: m.Tenant}
+		p.Since = &m.Since
+		p.Broken = true
+		p.Unbilled = true
 	}
 	return err
 }

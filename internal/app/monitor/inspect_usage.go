@@ -2,13 +2,11 @@ package monitor
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -76,6 +74,9 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	if err != nil {
 		return err
 	}
+	if err := in.addRenamedLanes(ctx, relays); err != nil {
+		return err
+	}
 	metered, err := in.hasMeters(ctx, relays)
 	if err != nil {
 		return err
@@ -99,9 +100,6 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	questions, err := in.Settings.MeterQuestions(ctx, in.DB)
-	if errors.Is(err, config.ErrMeters) { // no relay starts with these settings, and says so
-		err = nil
-	}
 	if err := in.addAll(questions, err); err != nil {
 		return err
 	}
@@ -120,6 +118,9 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	in.addDrift(ctx, p)
+	if err := in.addMovedKeys(ctx); err != nil {
+		return err
+	}
 	if err := in.addHeldLevels(ctx, p); err != nil {
 		return err
 	}

@@ -54,19 +54,23 @@ func LanesOfAccount(ctx context.Context, db machine.DB, lane, mode string) ([]st
 	return fetch.Values[string](ctx, db, "look for lanes with the same account", otherLanesSQL, lane, mode)
 }
 
-const knownLanesSQL = `
-SELECT exporter FROM weir.lane_facts
- UNION
-SELECT jsonb_object_keys(destinations) FROM weir.home`
+// renamedLanesSQL also looks at the latest items, which no round may have listed in weir.awaiting yet.
+const renamedLanesSQL = `
+SELECT old.exporter, min(own.exporter)
+  FROM weir.lane_facts own
+  JOIN weir.lane_facts old USING (mode, fact, value)
+ WHERE own.exporter = ANY ($1) AND old.exporter <> ALL ($1) AND fact IN ('account', 'key')
+   AND (own.account = old.account OR '' IN (own.account, old.account))
+   AND (EXISTS (SELECT FROM weir.awaiting a WHERE (a.exporter, a.mode) = (old.exporter, old.mode))
+        OR old.exporter IN (SELECT exporter FROM (SELECT * FROM weir.deliveries ORDER BY id DESC LIMIT 1000) d
+                             WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL))
+ GROUP BY 1
+ ORDER BY 1`
 
-// KnownLanes returns the lanes of which the database knows where they lead.
-func KnownLanes(ctx context.Context, db machine.DB) ([]string, error) {
-	return fetch.Values[string](ctx, db, "read the known lanes", knownLanesSQL)
-}
+// RenamedLane is a lane that is gone before its items were confirmed, and another one with its account.
+type RenamedLane struct{ Old, New string }
 
-// HasItems reports whether a lane has any item in a mode. It reads all items if the lane has none, so no timer may use it.
-func HasItems(ctx context.Context, db machine.DB, lane, mode string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "look for items of lane "+lane,
-		`SELECT EXISTS (SELECT FROM weir.packs WHERE exporter = $1 AND mode = $2)
-		     OR EXISTS (SELECT FROM weir.outbox WHERE exporter = $1 AND mode = $2)`, lane, mode)
+// RenamedLanes returns those of which only New is among some lanes.
+func RenamedLanes(ctx context.Context, db machine.DB, present []string) ([]RenamedLane, error) {
+	return fetch.Structs[RenamedLane](ctx, db, "look for renamed lanes", renamedLanesSQL, present)
 }

@@ -41,6 +41,11 @@ func (c *Counter) compare(ctx context.Context) error {
 		}
 		c.doubted = doubted
 	}
+	// Another relay may hold it again, until that one leaves.
+	c.wakes = c.wakes || string(text) != c.plans
+	if c.wakes {
+		c.wakes = c.wakeAnswered(ctx) != nil // cuts go on; if the database is away, they say so
+	}
 	mine := func(d Difference) bool { return d.Relay == plans[0].Relay }
 	found, outdated, err := c.differences(ctx, text)
 	if err != nil {

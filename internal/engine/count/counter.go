@@ -63,6 +63,7 @@ type Counter struct {
 
 	compared     time.Time       // when the meters were compared with those in force last; zero: they aren't configured yet
 	doubted      []string        // by Admit
+	wakes        bool            // wakeAnswered has yet to succeed
 	plans        string          // of all relays then
 	cutters      pass.Rounds     // use rounds()
 	planner      cadence.Planner // use plan()

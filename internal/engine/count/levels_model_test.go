@@ -92,6 +92,7 @@ func weighSeed(t *testing.T, seed uint64, expireAfter time.Duration) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	labels := [][]string{{""}, {"a", "b"}}[seed%2]
 	s := newScales(t, labels...)
+	s.answers = keysAdd
 	width, unit := pick(r, time.Hour, 20*time.Minute), pick(r, time.Hour, time.Second, 730*time.Hour)
 	for _, s.db = range s.dbs {
 		s.exec(`UPDATE weir.meters SET width = $1, unit = $2, every = $3`, width, unit, pick(r, 7*time.Minute, 24*time.Hour))
@@ -127,7 +128,7 @@ func weighSeed(t *testing.T, seed uint64, expireAfter time.Duration) {
 			s.exec(`INSERT INTO weir.flushes (tenant_key) VALUES ('t')`)
 		case 2, 3: // the connection breaks in the middle of a pass
 			ctx, cancel := context.WithTimeout(t.Context(), within(40*time.Millisecond))
-			_, _ = (&pass.Cutter{DB: s.db, Label: labels[home]}).Cut(ctx)
+			_, _ = (&pass.Cutter{DB: s.db, Label: labels[home], Answers: keysAdd}).Cut(ctx)
 			cancel()
 		case 4:
 			if len(labels) > 1 && len(rows) > 0 {

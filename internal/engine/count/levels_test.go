@@ -56,7 +56,12 @@ type scales struct {
 	dbs map[string]*pgxpool.Pool
 	all []databases.Listed
 	db  *pgxpool.Pool
+
+	answers func() store.Answers
 }
+
+// keysAdd is same_key: adds for the meter gb.
+func keysAdd() store.Answers { return store.Answers{SameKey: map[string]string{"gb": store.KeyAdds}} }
 
 func newScales(t *testing.T, labels ...string) *scales {
 	s := &scales{T: t, dbs: map[string]*pgxpool.Pool{}}
@@ -110,12 +115,12 @@ func (s *scales) count() {
 			sources, err := store.ReadSources(s.Context(), d.DB)
 			s.must(err)
 			for _, source := range sources {
-				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label, Source: source})
+				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label, Source: source, Answers: s.answers})
 			}
 			divided, err := divide.Divider{DB: d.DB, Label: d.Label}.Run(s.Context())
 			s.must(err)
 			if divided {
-				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label})
+				cutAll(s.T, &pass.Cutter{DB: d.DB, Label: d.Label, Answers: s.answers})
 			}
 		}
 	}
@@ -274,7 +279,7 @@ func TestLevelsInDetail(t *testing.T) {
 			"warns ended_level", "level 10:30 6 a eu", "10:30", "11:02 = 3@10:59:59"},
 		"also those that were dated ahead": {"level 10:30 2", "09:00", from10("time_weighted", "{}", "1 hour", "1 hour"), "12:02 =", "warns ended_level"},
 		"so does another aggregate":        {from10("sum", "{region}", "1 hour", "1 hour"), "level 09:00 2", "09:00", "level 10:30 7", "10:30", "13:00 = 7@10:30", "total 9", "warns ended_level"},
-		"too many series are held":         {`UPDATE weir.meters SET max_series = 1`, "level 08:00 1 a eu", "08:00", "09:02 = eu:1@08:59:59", "level 09:00 1 a us", "09:03", "10:02 = max_series"},
+		"too many series are held":         {`UPDATE weir.meters SET max_series = 1`, "level 08:00 1 a eu", "08:00", "09:02 = eu:1@08:59:59", "level 09:00 1 b us", "09:03", "10:02 = max_series"},
 		"the levels of an unknown meter are kept": {`DELETE FROM weir.meters`, "level 08:00 4 a", "level 08:15 8 a", "level 08:30 0 a", "level 08:30 2 b", "09:00 =",
 			`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('gb', 'time_weighted', 'test')`, "09:01", "09:03 = 4@08:59:59", "warns"},
 		"or a warning says that some are gone": {`DELETE FROM weir.meters`, "level 08:30 2", "09:00 =", `UPDATE weir.strays SET rows = 2`,

@@ -25,6 +25,10 @@ type Meter struct {
 	// a newer reading then has the level 0. Choose more than the job's longest pause. 0: a level holds until the next.
 	// Write the 0 to say that this is meant although a job feeds the meter.
 	ExpireAfter time.Duration `yaml:"expire_after"`
+	// What a level of a time_weighted meter means if its key already has one under other dimensions. moves: it ends that
+	// one, as when a volume changes its region. adds: both are billed, as for a replica. Empty: the earlier level waits,
+	// and weir asks. With expire_after, empty stands for adds.
+	SameKey string `yaml:"same_key" oneof:"moves adds"`
 	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item or more.
 	Window time.Duration `yaml:"window"`
 	// How often a window emits what it has gained while it is still open: 1s or more for sum and count, and 1m or more
@@ -38,7 +42,7 @@ type Meter struct {
 	// ignores other dimensions.
 	Dimensions []string `yaml:"dimensions"`
 	// Confirms that a new aggregate or new dimensions end the levels of a time_weighted, last or repeating max meter. It
-	// names the old ones, as in time_weighted/region, so it allows no later change. Without it, relays refuse to end levels.
+	// names the old ones, as in time_weighted/region, so it allows no later change. Without it, the meter keeps its stored rule.
 	EndLevelsOf string `yaml:"end_levels_of"`
 	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
 	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
@@ -52,7 +56,8 @@ type Meter struct {
 	// several conditions with = on one field, one must hold. A missing field is empty.
 	Filter []string `yaml:"filter"`
 	// Whether weir only counts a new meter's usage and compares it with the provider's sums, while another job reports it.
-	// It applies when weir first sees the meter. From then on, only weir usage cutover changes who bills.
+	// It applies when weir first sees the meter. From then on, only weir usage cutover changes who bills. Write the
+	// false to say that no other job has reported the rows that a since bills, where the provider's sums can't show that.
 	Shadow bool `yaml:"shadow"`
 	// Lane that sends the items.
 	Lane string `yaml:"lane"`
@@ -147,6 +152,8 @@ func (m Meter) validate() error {
 	wrong.Check(m.unit() == time.Hour || m.Aggregate == store.Weighted, "unit", "is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.ExpireAfter == 0 || m.ExpireAfter >= time.Minute, "expire_after", "%v: need 1m or more", m.ExpireAfter)
 	wrong.Check(m.ExpireAfter == 0 || m.Aggregate == store.Weighted, "expire_after",
+		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
+	wrong.Check(m.SameKey == "" || m.Aggregate == store.Weighted, "same_key",
 		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(!m.Repeat || m.MayRepeat(), "repeat",

@@ -8,7 +8,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/aged"
@@ -81,9 +80,6 @@ func TestDatabaseWithOnlyPackedItems(t *testing.T) {
 	f := newFleet(t, "a")
 	db := f.dbs["a"].Pool()
 	f.play(event("a", "1", "own"), event("a", "2", "own"), "pack a")
-	if has, err := home.HasItems(t.Context(), db, "stripe", "test"); err != nil || !has {
-		t.Errorf("the lane seems to have no items: %v", err)
-	}
 	audited, err := audit.Items(t.Context(), db, time.Minute, true)
 	if got := audited.Counts.Nested()["stripe"][machine.Accepted]; err != nil || got != 2 {
 		t.Errorf("counted %d items, want 2: %v", got, err)

@@ -145,6 +145,7 @@ SELECT coalesce(string_agg(format('from %s: want %s, got %s', u.begins, r.total,
                  FROM (SELECT DISTINCT ON (dimensions, key, at, xact) * FROM weir.usage ORDER BY dimensions, key, at, xact, ctid DESC) last
                 GROUP BY dimensions, key, at) l) r`
 	c, r := cutter(t, db.URL()), rand.New(rand.NewPCG(1, 2))
+	c.Answers = keysAdd
 	for round := range 5 {
 		var rows []string
 		for range 12 {

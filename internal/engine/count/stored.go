@@ -31,16 +31,6 @@ func ReadStored(ctx context.Context, db store.Queryer) (map[string]Meter, error)
 	return stored, err
 }
 
-const boundSQL = `
-SELECT NOT EXISTS (SELECT FROM weir.cutovers WHERE meter = $1)
-   AND EXISTS (SELECT FROM weir.windows WHERE meter = $1 AND destination ->> 'lane' = $2 AND destination ->> 'mode' = $3)`
-
-// IsBoundTo reports whether windows of a meter have sent through a lane in a mode, and so keep using it. It is false for
-// a meter that has had a cutover: that says where its usage goes, not the settings.
-func IsBoundTo(ctx context.Context, db store.Queryer, meter, lane, mode string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "look for windows of "+meter, boundSQL, meter, lane, mode)
-}
-
 const staysSQL = `
 SELECT EXISTS (
        SELECT FROM (` + store.LatestSQL + `) m
@@ -50,10 +40,11 @@ SELECT EXISTS (
           AND weir.same_account(jsonb_build_object('lane', exporter, 'account', account, 'mode', mode),
                                 jsonb_build_object('lane', $2::text, 'account', $3::text, 'mode', mode))
           AND EXISTS (SELECT FROM weir.windows w
-                       WHERE w.meter = $1 AND destination ->> 'lane' = m.exporter AND destination ->> 'mode' = m.mode))`
+                       WHERE (w.meter = $1 OR $4) AND destination ->> 'lane' = m.exporter AND destination ->> 'mode' = m.mode))`
 
-// StaysInAccount reports whether a meter IsBoundTo its stored lane, and another lane and its account surely lead to
-// the same account. It knows where a lane leads once a relay has started with it.
-func StaysInAccount(ctx context.Context, db store.Queryer, meter, lane, account string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "look for windows of "+meter, staysSQL, meter, lane, account)
+// StaysInAccount reports whether windows of a meter have sent through its stored lane, and another lane and its account
+// surely lead to the same account. It knows where a lane leads once a relay has started with it. It is false for a meter
+// that has had a cutover: that says where its usage goes, not the settings. With anyMeter, the windows may be another's.
+func StaysInAccount(ctx context.Context, db store.Queryer, meter, lane, account string, anyMeter bool) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for windows of "+meter, staysSQL, meter, lane, account, anyMeter)
 }

@@ -13,9 +13,11 @@ CREATE TABLE weir.levels (
     names      text[] NOT NULL,                                              -- the meter's dimensions when it was counted; under others, the level is 0
     total      numeric,                                                      -- the sum of the series' steps so far: the level of all its keys
     moment     numeric,                                                      -- the sum of each step × its epoch; both hold before weir.accruals.stale_from
-    expiry     boolean,                                                      -- true: a 0 that weir has added, since the reading before it expires; NULL: a reading
+    expiry     boolean,                                                      -- of a 0 that weir has added: true if the reading before it expires, false if its key may have moved; NULL: a reading
 
     CONSTRAINT levels_pkey PRIMARY KEY (tenant_key, meter, dimensions, key, at)
 ) WITH (fillfactor=80);
+
+CREATE INDEX levels_moved_idx ON weir.levels (meter) WHERE NOT expiry;
 
 CREATE INDEX levels_time_idx ON weir.levels (tenant_key, meter, dimensions, at);

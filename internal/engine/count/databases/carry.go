@@ -49,10 +49,10 @@ SELECT (to_jsonb(k) || jsonb_build_object('source', $6::text))::text
 	keysInSQL = `INSERT INTO weir.seen SELECT * FROM jsonb_populate_recordset(NULL::weir.seen, $1::text::jsonb) ON CONFLICT DO NOTHING`
 
 	// The new database adds the expiries itself, since it may have later readings.
-	levelsOutSQL = `SELECT to_jsonb(l)::text FROM weir.levels l WHERE tenant_key = $1 AND expiry IS NULL ORDER BY at`
+	levelsOutSQL = `SELECT to_jsonb(l)::text FROM weir.levels l WHERE tenant_key = $1 AND expiry IS NOT TRUE ORDER BY at`
 	levelsInSQL  = `
-INSERT INTO weir.levels AS l (tenant_key, meter, dimensions, key, at, level, names)
-SELECT tenant_key, meter, dimensions, key, at, level, names FROM jsonb_populate_recordset(NULL::weir.levels, $1::text::jsonb)
+INSERT INTO weir.levels AS l (tenant_key, meter, dimensions, key, at, level, names, expiry)
+SELECT tenant_key, meter, dimensions, key, at, level, names, expiry FROM jsonb_populate_recordset(NULL::weir.levels, $1::text::jsonb)
     ON CONFLICT (tenant_key, meter, dimensions, key, at) DO UPDATE SET level = excluded.level WHERE excluded.level < l.level`
 	// levelsArrivedSQL has all series accrue again, less what other databases have billed.
 	levelsArrivedSQL = `UPDATE weir.accruals SET stale_from = '-infinity', next_at = '2000-01-01Z' WHERE tenant_key = $1`

@@ -59,14 +59,14 @@ func Prepare(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 }
 
 // Windows enqueues at most items items, and notes in done what it did and when the next window is due. It follows Prepare.
-func Windows(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, items int, done *Summary) error {
+func Windows(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, answers store.Answers, items int, done *Summary) error {
 	tx.Command("keep plans", keepPlanSQL)
-	took, err := emitDue(ctx, tx, a, modes, items, done)
+	took, err := emitDue(ctx, tx, a, modes, answers, items, done)
 	if err != nil {
 		return err
 	}
 	if took.hasDigitsDue { // In the next pass they would take new rows along, and leave digits again.
-		if _, err := emitDue(ctx, tx, a, modes, items-took.windows, done); err != nil {
+		if _, err := emitDue(ctx, tx, a, modes, answers, items-took.windows, done); err != nil {
 			return err
 		}
 	}
@@ -81,6 +81,7 @@ func Windows(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 
 // conditions are the facts that hold for all windows of a pass.
 type conditions struct {
+	store.Answers
 	now         time.Time // by the database's clock
 	nameProblem string    // why another database may have this one's name, as in weir.windows.held; "": none has
 	copies      bool      // a cutover asks for copies of items
@@ -103,8 +104,10 @@ type emission struct {
 }
 
 // emitDue emits at most limit windows, and adds their items to done. Its last statements stay queued.
-func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, limit int, done *Summary) (took emission, err error) {
-	var c conditions
+func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, answers store.Answers, limit int,
+	done *Summary,
+) (took emission, err error) {
+	c := conditions{Answers: answers}
 	tx.Queue("read the cursor", conditionsSQL).Scan(&c.now, &c.nameProblem, &c.copies, &c.backfilledTo)
 	due, err := lockDue(ctx, tx, a, modes, limit)
 	if err != nil {

@@ -2,6 +2,7 @@ package emit
 
 import (
 	"context"
+	"slices"
 
 	"github.com/shopspring/decimal"
 
@@ -72,19 +73,31 @@ func readObstacles(ctx context.Context, tx *store.Pipeline, due dueWindows) erro
 }
 
 // doubt returns why the window is held even if it seems to owe nothing, as in weir.windows.held, or "".
-func (w *dueWindow) doubt(nameProblem string) string {
+func (w *dueWindow) doubt(c conditions) string {
 	settledByPerson := w.writtenOff.Valid && w.itemValue().IsZero()
 	switch {
-	case nameProblem != "":
-		return nameProblem
+	case c.nameProblem != "":
+		return c.nameProblem
 	case w.tenantState != "":
 		return w.tenantState
+	case !settledByPerson && slices.Contains(c.Misdirected, w.meter):
+		return "meter_question"
 	case w.spansPeriods && !settledByPerson:
 		return "late_edge"
 	case w.mixedDimensions && !settledByPerson:
 		return "mixed_dimensions"
 	}
 	return ""
+}
+
+// mayBeReported reports whether the window would bill rows that its table had before weir followed it, and that another
+// job may have reported where no sum shows it. A peak's item may have them whenever it is made.
+func (w *dueWindow) mayBeReported(c conditions) bool {
+	if !slices.Contains(c.Unvouched, w.meter) || w.writtenOff.Valid || w.shadowed.Valid {
+		return false
+	}
+	item := windowItem{window: w, value: w.itemValue()}
+	return item.isBackfill(c) || w.isPeak() && item.value.IsPositive() && w.firstAt.Before(c.backfilledTo[w.meter])
 }
 
 // heldAhead is why a peak or a level is held that has a row far ahead. That ends a day before the row's time.

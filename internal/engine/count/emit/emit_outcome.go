@@ -58,7 +58,7 @@ func (w *dueWindow) decide(c conditions) *outcome {
 		o.owed = decimal.NewNullDecimal(w.total)
 		return o
 	}
-	if reason := w.doubt(c.nameProblem); reason != "" {
+	if reason := w.doubt(c); reason != "" {
 		return w.hold(c.now, reason)
 	}
 	if !w.hasChange() {
@@ -66,6 +66,9 @@ func (w *dueWindow) decide(c conditions) *outcome {
 	}
 	if reason := w.refusal(); reason != "" {
 		return w.hold(c.now, reason)
+	}
+	if w.mayBeReported(c) {
+		return w.hold(c.now, "reported_before")
 	}
 	if w.aggregate == "max" && w.hasRowFarAhead(c.now) {
 		return w.hold(c.now, heldAhead)

@@ -33,6 +33,8 @@ type Cutter struct {
 	Modes map[string]string
 	// Label is the database's label if others bill to the same accounts. Windows then emit only as far as Check allows.
 	Label string
+	// Answers returns those of the relay's settings. Nil: they have none, and hold no meter.
+	Answers func() store.Answers
 	// Flushing gets a value, if it has room, whenever a cut leaves a request for a flush waiting.
 	Flushing chan<- struct{}
 
@@ -54,6 +56,14 @@ type Cutter struct {
 	round       Round     // that the next cut belongs to; zero without a Counter
 	earlyMeters bool      // the latest cut has found meters that make early items
 	passedAt    time.Time // a moment after the latest cut with work began its transaction
+}
+
+// CurrentAnswers calls Answers, if that is set.
+func (c *Cutter) CurrentAnswers() store.Answers {
+	if c.Answers == nil {
+		return store.Answers{}
+	}
+	return c.Answers()
 }
 
 // Cut is what a cut has done.

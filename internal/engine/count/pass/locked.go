@@ -72,7 +72,7 @@ func (c *Cutter) emitFree(ctx context.Context, tx *store.Pipeline, a store.Aside
 	}
 	try := func(n int) error {
 		emitted := found
-		err := tx.Try(ctx, func() error { return emit.Windows(ctx, tx, a, c.modes(), n, &emitted) })
+		err := tx.Try(ctx, func() error { return emit.Windows(ctx, tx, a, c.modes(), c.CurrentAnswers(), n, &emitted) })
 		done.note(emitted)
 		return fetch.Wrap("emit", err)
 	}

@@ -195,11 +195,15 @@ func (p *pass) fold(ctx context.Context, a store.Aside) error {
 // foldFrom adds the rows that from doesn't show to their windows.
 func (p *pass) foldFrom(ctx context.Context, a store.Aside, from cursor.Snapshot, strays bool) error {
 	if !p.hasRows() {
-		return nil // planning the statement would be most of the cut
+		return p.endMovedKeys(ctx) // planning the fold would be most of the cut
 	}
-	return p.cutter.unmapped.around(ctx, p.tx, p.source, from, p.to, func(except []uint64) error {
+	err := p.cutter.unmapped.around(ctx, p.tx, p.source, from, p.to, func(except []uint64) error {
 		return p.foldRows(ctx, a, from, slices.Concat(except, p.cursor.doubted), strays)
 	})
+	if err != nil {
+		return err
+	}
+	return p.endMovedKeys(ctx)
 }
 
 // accrue gives time-weighted windows their totals.

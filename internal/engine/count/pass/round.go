@@ -125,7 +125,7 @@ func (r *Rounds) sources(ctx context.Context, this Round) (all []*Cutter, err er
 		}
 		cutter := was[name]
 		if cutter == nil {
-			cutter = &Cutter{DB: c.DB, Source: name, Pace: c.Pace, Label: c.Label}
+			cutter = &Cutter{DB: c.DB, Source: name, Pace: c.Pace, Label: c.Label, Answers: c.Answers}
 		}
 		r.attached[name] = cutter
 		all = append(all, cutter)

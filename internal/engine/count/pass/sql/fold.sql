@@ -1,6 +1,6 @@
 -- Adds rows of usage to their windows. It returns how many it has counted, how many of them the partitions have taken
 -- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it. It also
--- has weir.notice_two_ways look at some of the rows.
+-- has weir.notice_two_ways look at some of the rows, and leaves the keys with a new level in a setting, for key_levels.sql.
 --
 -- Its longer steps are in the folder fold. A plain sum passes three of them: group.sql, bounds.sql and windows.sql.
 --
@@ -94,6 +94,9 @@ SELECT (SELECT coalesce(sum(rows), 0) FROM bounded_groups)::bigint AS counted,
        (SELECT count(*) FROM written_windows) + (SELECT count(*) FROM written_strays)
        < (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions FROM writable) windows)
        + (SELECT count(*) FROM (SELECT DISTINCT tenant_key, meter, from_at, dimensions::text, key FROM astray) strays) AS skipped,
+       (SELECT set_config('weir.new_levels', json_agg(k)::text, true)
+          FROM (SELECT tenant_key, meter, key, last_at AS at FROM located WHERE aggregate = 'time_weighted' AND key <> '' AND names <> '{}') k
+        HAVING count(*) > 0) IS NULL,
        CASE WHEN :source = 'usage' THEN weir.notice_two_ways((
             SELECT json_agg(json_build_object('meter', meter, 'tenant_key', tenant_key, 'key', key, 'at', at, 'xact', div(recorded, 1e25)))
               FROM ((SELECT meter, tenant_key, key, at, recorded FROM rows LIMIT 200)

@@ -10,4 +10,5 @@ SELECT tenant_key, meter, dimensions, key, last_at, min(level), min(names)
          ORDER BY tenant_key, meter, dimensions, key, last_at, div(last[2], 1e25), last[2] DESC, last[3]) of_transactions
  GROUP BY 1, 2, 3, 4, 5
  ORDER BY 5
-    ON CONFLICT (tenant_key, meter, dimensions, key, at) DO UPDATE SET level = excluded.level WHERE excluded.level < kept.level
+    ON CONFLICT (tenant_key, meter, dimensions, key, at) DO UPDATE SET level = excluded.level, expiry = NULL
+ WHERE excluded.level < kept.level OR NOT kept.expiry
