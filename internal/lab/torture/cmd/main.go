@@ -52,6 +52,7 @@ func main() {
 	flag.IntVar(&story.Days, "days", 365, "with -year, how long customers come and go; below 90, periods are weeks")
 	flag.IntVar(&story.Accounts, "accounts", 0, "with -year, how many accounts; 0: as suits the days")
 	flag.BoolVar(&story.Restless, "restless", false, "with -year, bill only levels, and change prices often")
+	flag.BoolVar(&story.Proposed, "proposed", false, "with -year, the seller has only the standing answers of weir init")
 	flag.IntVar(&story.Every, "every", 1, "with -year, weir runs on one in so many of the quiet days")
 	mistake := flag.String("mistake", "", "with -year, the mistake to plant: overlap, draft, price, forgotten or unsubscribed")
 	slips := flag.String("slips", "", "with -year, the operator's slips, separated by commas: "+fmt.Sprint(year.Slips)+", or none; empty: drawn")
@@ -208,8 +209,8 @@ func business(s year.Story, slips string) kind {
 			return "ok, " + result.String(), err
 		}}, nil
 	}
-	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -slips=%s -plain=%t",
-		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, slips, s.Plain)
+	flags := fmt.Sprintf(" -year -metronome=%t -days %d -every %d -accounts %d -restless=%t -mistake=%s -slips=%s -plain=%t -proposed=%t",
+		s.Metronome, s.Days, s.Every, s.Accounts, s.Restless, s.Mistake, slips, s.Plain, s.Proposed)
 	return kind{flags: flags, atOnce: 2 * runtime.NumCPU(), open: open}
 }
 

@@ -22,6 +22,8 @@ CREATE TABLE public.requests (
     tokens     integer NOT NULL,
     created_at timestamptz NOT NULL
 );
+CREATE TABLE public.tasks (id bigserial PRIMARY KEY, tenant text NOT NULL, tokens integer NOT NULL, created_at timestamptz NOT NULL);
+CREATE TABLE public.parcels (id bigserial PRIMARY KEY, tenant text NOT NULL, tokens integer NOT NULL, created_at timestamptz NOT NULL);
 CREATE TABLE public.history AS -- ordinary rows, from which weir init takes its limits
 SELECT 'a00' AS tenant, value, now() AS created_at FROM generate_series(1, 99) value;
 GRANT SELECT ON public.payers TO ` + stage.RelayRole + `, ` + stage.OperatorRole
@@ -116,7 +118,7 @@ func (w *world) record(ctx context.Context, until time.Time) error {
 	due := func(at time.Time) bool { return at.After(w.recorded) && !at.After(until) }
 	for _, a := range w.accounts {
 		for _, m := range w.meters {
-			for _, r := range a.rows[m] {
+			for i, r := range a.rows[m] {
 				switch {
 				case m.aggregate == weighted:
 					if due(r.at) && r.starts {
@@ -126,6 +128,8 @@ func (w *world) record(ctx context.Context, until time.Time) error {
 						batch.Queue(usageSQL, r.tenant, m.name, "0", r.recorded, r.key, "{}")
 					}
 				case !due(r.recorded), r.enqueued:
+				case r.table != "":
+					reinsert(&batch, r, a.rows[m][:i])
 				case m.name == attached:
 					batch.Queue(requestSQL, r.tenant, r.value, r.at)
 				default:

@@ -3,7 +3,7 @@
 // A run is identified by its seed and its Story. Tenants are free, sign up, have trials and declined payments, change
 // prices with and without proration, pay yearly, pause, cancel, are deleted and return. Prices differ, and some include
 // units. One account in four uses 30 times as much as the others. The application only records and corrects usage, and
-// says who pays. The settings are those that weir init proposes; seven seeds in eight also choose usage.unbilled.
+// says who pays. The settings are those that weir init proposes; most seeds choose more of usage.unbilled, and one in eight none.
 // Customers without a subscription are said to be free. Most sums and counts get an every between a second and a
 // minute.
 //
@@ -13,8 +13,9 @@
 //
 // Such a story also has about half of the operator's slips: see Slip. They change nothing of what a customer owes, and
 // need a person only to end the levels of a meter that has left, to dismiss rows that are restored after 36 days, or to
-// take back settings that weir refuses. Customers also buy an add-on, let an old plan run out beside a new one, or
-// subscribe anew while their old subscription is unpaid. Only the add-on needs an answer.
+// take back settings that weir doubts. Customers also buy an add-on, let an old plan run out beside a new one, or
+// subscribe anew while their old subscription is unpaid. Only the add-on needs an answer. The application has the
+// innocent habits of habits.go, of which only a rolled-back setting needs one.
 //
 // The plan is authoritative for what is owed, and the sandbox for what was billed. The model shares no code with weir.
 //

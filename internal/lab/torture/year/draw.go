@@ -70,6 +70,11 @@ func draw(seed uint64, s Story) *plan {
 // those waives all that it hasn't chosen to bill. The fourth has chosen nothing. Seven in eight waive up to $5 of
 // what they would be asked about.
 func (p *plan) answer(seed uint64) {
+	if p.Proposed {
+		p.choices = nil
+		p.upTo = 500
+		return
+	}
 	if p.choices == nil {
 		p.choices = map[fate]choice{}
 	}

@@ -2,7 +2,6 @@ package year
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -98,6 +97,13 @@ func (w *world) slipSteps(ctx context.Context) (all []step) {
 		case AddOn:
 			add(0, "the add-on is meant", func() error { return w.confirmAddOn(ctx) })
 			add(time.Minute, "a run with the answer", once)
+		case Partner:
+			add(0, "images and their upscales", func() error { return w.recordImages(ctx) })
+			add(time.Minute, "a run with the images", once)
+		case Rollback:
+			add(0, "a release adds expire_after", func() error { return w.setExpiry(ctx, "8h") })
+			add(70*time.Minute, "the release is rolled back", func() error { return w.setExpiry(ctx, "") })
+			add(80*time.Minute, "the rollback is meant", func() error { return w.confirmRollback(ctx) })
 		case Repeat:
 			add(0, "an event is enqueued", func() error { return w.exec(ctx, enqueueSQL, w.lane(), at) })
 			add(time.Minute, "a run with the event", once)
@@ -163,7 +169,7 @@ func nameAccount(s section) {
 	}
 }
 
-// deploy changes the settings, migrates and runs weir. If weir refuses or asks, a person is called, and takes the change back.
+// deploy changes the settings, migrates and runs weir. If weir asks, a person is called, and takes the change back.
 func (w *world) deploy(ctx context.Context, change func(section)) error {
 	before, err := os.ReadFile(w.settingsFile())
 	if err != nil {
@@ -172,20 +178,25 @@ func (w *world) deploy(ctx context.Context, change func(section)) error {
 	if err := w.editSettings(change); err != nil {
 		return err
 	}
-	said, _, err := w.command(ctx, "migrate", "up", "--database-url", w.server.URL())
-	if err == nil {
-		_, _, err = w.command(ctx, "run", "--once")
+	if _, err := w.migrate(ctx); err != nil {
+		return err
 	}
-	if _, question, asks := strings.Cut(string(said), "QUESTION: "); asks && err == nil {
-		err = errors.New(question)
+	w.once(ctx, run{at: w.server.Clock.Now()})
+	question, err := w.migrate(ctx) // only a relay learns where a new lane leads
+	if question == "" {
+		return err
 	}
-	if err == nil {
-		return nil
-	}
-	w.note("weir refuses the settings: %v", err)
+	w.note("weir asks: %s", question)
 	w.result.Needed++
-	w.result.Calls["refused settings"]++
+	w.result.Calls["doubted settings"]++
 	return os.WriteFile(w.settingsFile(), before, 0o600)
+}
+
+// migrate applies the settings, and returns what weir asks about them, or "".
+func (w *world) migrate(ctx context.Context) (question string, _ error) {
+	said, _, err := w.command(ctx, "migrate", "up", "--database-url", w.server.URL())
+	_, question, _ = strings.Cut(string(said), "QUESTION: ")
+	return question, err
 }
 
 // section is a part of weir's settings.

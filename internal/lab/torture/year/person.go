@@ -222,17 +222,21 @@ func (w *world) reason(b *bill, c cycle, amount int64) string {
 	}
 	cause := late
 	remainder := inherited == 0
+	carried := inherited // also from the period's earlier lines
 	for _, l := range c {
 		lost := w.loss(b, c, l)
 		if w.choices[l.fate] == ask && lost.missed+inherited > 0 {
 			return string(l.fate) + " and set to ask"
 		}
-		if w.choices[l.cause()] != waive && lost.stranded+inherited > w.waivesUpTo(l) {
+		if w.choices[l.cause()] != waive && lost.stranded+carried > w.waivesUpTo(l) {
 			stranded += lost.stranded
 			remainder = remainder && (lost.stranded == 0 || w.missesOnlyRemainder(b, c, l))
 		}
 		if l.fate != invoiced {
 			cause = l.fate
+		}
+		if w.owes(l, false) {
+			carried += lost.stranded - lost.included
 		}
 	}
 	if stranded > w.limits[b.meter] {

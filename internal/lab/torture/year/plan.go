@@ -25,6 +25,8 @@ type Story struct {
 	Plain bool
 	// Slips are the operator's slips, as far as they fit the seed. Nil: the seed draws them.
 	Slips []Slip
+	// Proposed sellers have only the standing answers that weir init and the README propose.
+	Proposed bool
 	// Mistake is planted, unless it is empty. The seed ends when it is found. Such a story is plain.
 	Mistake Mistake
 }
@@ -230,7 +232,8 @@ type row struct {
 	region        int
 	starts, stops bool      // the level changes at its start, and at its end
 	decided       time.Time // when a person tells whether it is owed at two prices, if that is in doubt
-	enqueued      bool      // it is an outbox row, which a slip writes
+	enqueued      bool      // a slip writes it, as an outbox row or beside one
+	table         string    // the application's table that has it, unless that is requests
 }
 
 func (p *plan) weekly() bool { return p.Days < 90 }

@@ -90,19 +90,17 @@ lanes:
 
 // adapt adds what the seed decides to the settings, and reads the policy from them.
 func (w *world) adapt(u usageSettings) (err error) {
-	maps.Copy(u.Unbilled, w.choices)
-	w.choices = maps.Clone(u.Unbilled)
-	for _, cause := range []fate{unprorated, uninvoiced, dropped, late} {
-		switch amount := choice(fmt.Sprint("waive up to ", w.upTo)); {
-		case w.upTo == 0:
-		case u.Unbilled[cause] == "":
-			u.Unbilled[cause] = amount
-		case u.Unbilled[cause] == carry:
-			u.Unbilled[cause] = "carry or " + amount
+	if w.upTo == 0 { // as an earlier release was set up
+		clear(u.Unbilled)
+	}
+	for cause, chosen := range w.choices {
+		if chosen == carry && w.upTo > 0 {
+			chosen = choice(fmt.Sprint("carry or waive up to ", w.upTo))
 		}
+		u.Unbilled[cause] = chosen
 	}
 	var tables yaml.Node
-	if err := yaml.Unmarshal([]byte(followed), &tables); err != nil {
+	if err := yaml.Unmarshal([]byte(followed+w.habitTables()), &tables); err != nil {
 		return err
 	}
 	u.Others["tables"] = *tables.Content[0]

@@ -25,16 +25,21 @@ const (
 )
 
 // Slips lists them all.
-var Slips = []Slip{RenamedLane, NamedAccount, Handover, MissingMeter, EndedMeter, SteadySeats, RestoredRows, Repeat, AddOn, RunsOut, Unpaid}
+var Slips = []Slip{
+	RenamedLane, NamedAccount, Handover, MissingMeter, EndedMeter, SteadySeats, RestoredRows, Repeat, AddOn, RunsOut, Unpaid,
+	Queue, Resave, Partner, Resize, Rollback, Downgrade,
+}
 
 // slipTimes has each slip's time of night. None lasts until the day's first moment, which is at 03:00 or later.
 var slipTimes = map[Slip]time.Duration{
+	Partner:      2 * time.Minute,
 	Repeat:       5 * time.Minute,
 	RenamedLane:  10 * time.Minute,
 	NamedAccount: 20 * time.Minute,
 	MissingMeter: 30 * time.Minute,
 	EndedMeter:   40 * time.Minute,
 	Handover:     90 * time.Minute,
+	Rollback:     85 * time.Minute,
 	RestoredRows: 110 * time.Minute,
 }
 
@@ -67,7 +72,7 @@ func (p *plan) drawSlips(d dice) {
 			drawn = slices.Contains(p.Slips, slip)
 		}
 		switch slip {
-		case Repeat: // the producer names the lane and account of the story's start
+		case Repeat, Partner: // the producer names the lane and account of the story's start
 			k = 0
 		case RestoredRows: // when its rows are oldest
 			k = p.changes
@@ -84,8 +89,10 @@ func (p *plan) fits(slip Slip) bool {
 	switch slip {
 	case NamedAccount:
 		return !p.Metronome
-	case RenamedLane, RestoredRows:
+	case RenamedLane, RestoredRows, Queue, Resave:
 		return p.view
+	case Resize, Rollback:
+		return p.slips[EndedMeter].IsZero()
 	case EndedMeter:
 		return p.slips[MissingMeter].IsZero()
 	case AddOn, RunsOut:
@@ -150,6 +157,8 @@ func (p *plan) addVictims(slip Slip, k int, at time.Time) {
 		}
 	case AddOn, RunsOut, Unpaid:
 		p.addSecondPrice(slip)
+	case Queue, Resave, Partner, Resize, Rollback, Downgrade:
+		p.addHabit(slip, at)
 	case Repeat:
 		a := p.addSteady(repeater, 0, "bytes")
 		a.use(a.meters[0], row{tenant: a.name, at: at, value: 1734, enqueued: true})
