@@ -24,8 +24,6 @@ const (
 	littleUsage = 1 << 20
 	// busyGrowth is the endless growth, in bytes a day, that is worth a warning.
 	busyGrowth = 100 << 20
-	// surprisingSize is worth a warning if it only follows from the default keep.
-	surprisingSize = 100 << 30
 )
 
 // forecast is the disk space that a lane will take.
@@ -118,7 +116,8 @@ func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpos
 
 	f.level = perDay * sizes.Kept(lane.Keep)
 	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
-	if f.level >= surprisingSize && c.Origin(at+".keep").Kind == "" {
+	_, warned := monitor.KeepsTooMuch(c, in) // among the problems
+	if f.level >= monitor.SurprisingSize && !warned && c.Origin(at+".keep").Kind == "" {
 		f.cure = "set " + at + ".keep"
 		if !use.OnlyMessages() {
 			f.cure += ", or " + fewerItems

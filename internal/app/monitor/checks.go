@@ -31,6 +31,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 		{"Verification", checkVerification},
 		{"The database's home", checkHomeName},
 		{"Unused slots", checkSlots},
+		{"The growth of lanes", checkGrowth},
 	}, in.Checks...))
 }
 
