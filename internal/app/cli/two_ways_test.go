@@ -88,6 +88,26 @@ func TestEventsThatTakeTwoWaysAreInvoicedOnce(t *testing.T) {
 	}
 }
 
+// The guide's outbox row and its raw usage are of the tenant acme, whose customer is another name.
+func TestMovingToAnotherWayAsWritten(t *testing.T) {
+	guide := repository + "/docs/guide/2-ways-in.md"
+	s := newMonthlyPayer(t, `CREATE TABLE accounts AS SELECT text 'acme' AS id, text 'cus_a' AS stripe_customer_id`, "usage: {}\n")
+	s.db.Exec(t, strings.Replace(blocks(t, guide, "## An outbox row")[0].text, "cus_Q1", "cus_a", 1))
+	s.run("run", "--once").wants(exitOK)
+	for _, step := range blocks(t, guide, "## Moving to another way") {
+		switch step.language {
+		case "yaml":
+			configure(t, s.cli, step.text)
+		case "sh":
+			s.run(strings.Fields(step.text)[1:]...).wants(exitOK)
+			s.run("run", "--once").wants(exitOK) // a relay starts
+		default:
+			s.db.Exec(t, step.text)
+		}
+	}
+	s.sendsAllWithoutAQuestion("a[{3468}]")
+}
+
 // It takes a dozen events to tell, so the first ones are sent twice.
 func TestCopiesInTransactionsOfTheirOwnAreTakenBack(t *testing.T) {
 	pgtest.Long(t)
