@@ -243,7 +243,7 @@ func (s *Store) operate(ctx context.Context, step string, by Operator, id int64,
 	}
 	current := StateMismatchError{ID: id, Expected: expected}
 	err = fetch.Rows(ctx, s.db, step,
-		`SELECT state, lease_token, abandoned_at IS NOT NULL FROM weir.deliveries WHERE id = $1`, id).
+		`SELECT state, lease_token, abandoned_at IS NOT NULL FROM weir.items_by_id(ARRAY[$1::bigint])`, id).
 		One(&current.Current, &current.Token, &current.Abandoned)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return fmt.Errorf("%s item %d: %w", step, id, ErrNotFound)

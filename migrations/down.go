@@ -16,7 +16,7 @@ import (
 // Down reverts the newest migration of the database at url. The data of its tables is lost.
 //
 // It reverts one that is newer than release 0.11.0 only while no relay runs, or else returns [ErrRelaysRun], and only if
-// no item that has gone to Stripe's stream may be sent again.
+// no item that has gone to Stripe's stream may be sent again. It reverts none while there are packed items.
 func Down(ctx context.Context, url string) error {
 	return with(ctx, url, Options{}.withDefaults(), func(s session) error {
 		if ever, err := migrated(ctx, s); !ever {
@@ -26,6 +26,9 @@ func Down(ctx context.Context, url string) error {
 			return err
 		}
 		if err := refuseStreamed(ctx, s); err != nil {
+			return err
+		}
+		if err := refusePacked(ctx, s); err != nil {
 			return err
 		}
 		var known string
@@ -68,6 +71,21 @@ func refuseStreamed(ctx context.Context, db Queryer) error {
 	return fmt.Errorf("release 0.11.0 could bill items twice that have gone to Stripe's stream and aren't settled "+
 		"(%d, such as item %d): run this release's relays with stream: false until they have sent those, decide the ones "+
 		"that weir queue lists, stop the relays, and try again", items, first)
+}
+
+// refusePacked returns an error while there are packed items, which no earlier release knows. Each step of a rollback
+// asks, since those before the one that drops weir.packs would delete other data, and let in earlier relays.
+func refusePacked(ctx context.Context, db Queryer) error {
+	const step = "look for packed items"
+	if packs, err := fetch.Value[bool](ctx, db, step, `SELECT to_regclass('weir.packs') IS NOT NULL`); !packs || err != nil {
+		return err
+	}
+	items, err := fetch.Value[int64](ctx, db, step, `SELECT coalesce(sum(items), 0) FROM weir.packs`)
+	if items == 0 || err != nil {
+		return err
+	}
+	return fmt.Errorf("relays have packed finished items (%d), which release 0.12.0 can't read, so going back would lose "+
+		"them and could bill them again: stay with this release", items)
 }
 
 var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]+);`)

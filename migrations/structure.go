@@ -67,7 +67,7 @@ BEGIN
     FOR filled IN SELECT oid FROM pg_class
                    WHERE relnamespace = 'weir'::regnamespace
                      AND relname IN ('outbox', 'deliveries', 'removed_items', 'home', 'cursors', 'subscriptions',
-                                     'windows', 'strays', 'usage')
+                                     'windows', 'strays', 'usage', 'packs', 'packed_identities')
     LOOP
         EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE %s)', filled,
                        CASE filled WHEN to_regclass('weir.usage') THEN

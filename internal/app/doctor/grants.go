@@ -36,7 +36,10 @@ var (
 		grants("SELECT, INSERT, UPDATE", "home", "checkpoints", "combinations", "reconcilers"),
 		grants("SELECT, INSERT, DELETE", "attempts"),
 		grants("SELECT, INSERT, UPDATE, DELETE", "relays", "invoice_lines"),
-		grants("EXECUTE", "copied", "feature_rule", "item_epoch", "drawn_ids"),
+		grants("EXECUTE", "copied", "feature_rule", "item_epoch", "drawn_ids", "by_identity", "by_identities"),
+		grants("SELECT", "packs", "packed_ids", "packed_items"),
+		grants("EXECUTE", "used_at", "leaders", "packed", "packed_id", "packed_by_identity", "items_by_id", "items_by_identity",
+			"last_packed_id", "repeat_reason", "confirm_packed", "unpack", "may_pack", "plan_packs", "pack", "sink_identities"),
 	)
 	// needsAfterwards are used by reconcilers and webhooks.
 	needsAfterwards = slices.Concat(
@@ -57,7 +60,7 @@ var (
 		grants("SELECT, INSERT, UPDATE, DELETE", "windows", "strays", "levels", "accruals", "edges"),
 		grants("EXECUTE", "extend_usage", "trim_usage", "trim_windows", "adopt_usage", "identity", "flaw", "period",
 			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter",
-			"notice_two_ways", "doubted_transactions"),
+			"notice_two_ways", "doubted_transactions", "window_hours"),
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},
@@ -66,7 +69,7 @@ var (
 	// commandNeeds are used only by single commands. A relay's role need not have them.
 	commandNeeds = map[string][]grant{
 		"enqueue": grants("INSERT", "outbox"),
-		"gc":      grants("DELETE", "outbox", "deliveries"),
+		"gc":      slices.Concat(grants("DELETE", "outbox", "deliveries"), grants("EXECUTE", "remove_packs")),
 	}
 )
 

@@ -43,7 +43,10 @@ func (d Drift) Differs() bool { return !d.Explained && (d.Side != "unclear" || d
 
 const driftsSQL = `
 SELECT *, NOT ` + inspect.UnexplainedSQL + ` AS explained,
-       (SELECT json_object_agg(c ->> 'id', (SELECT state FROM weir.deliveries WHERE id = (c ->> 'id')::bigint)) FROM jsonb_array_elements(candidates) c) AS states
+       (SELECT json_object_agg(c ->> 'id', i.state)
+          FROM jsonb_array_elements(candidates) c
+          LEFT JOIN weir.items_by_id(ARRAY(SELECT (c ->> 'id')::bigint FROM jsonb_array_elements(candidates) c)) i
+            ON i.id = (c ->> 'id')::bigint) AS states
   FROM weir.drifts
  WHERE resolved_at IS NULL AND ` + hoursSQL + `
  ORDER BY side = 'unclear', expected = found, hour, exporter, meter, customer

@@ -65,6 +65,13 @@ WITH corrections AS (
       FROM corrections
      GROUP BY 1, 2, 3, 4
     HAVING sum(amount) > 0
+), items AS MATERIALIZED ( -- read at once, since many may be in one pack
+    SELECT jsonb_object_agg(id, jsonb_build_object(
+               'tenant_key', tenant_key, 'inserted_at', inserted_at, 'customer', payload ->> 'customer',
+               'meter', substring(subject_ref FROM '^usage/(.+?)/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/'))) AS by_id
+      FROM (SELECT id, tenant_key, subject_ref, payload, inserted_at FROM weir.outbox WHERE id = ANY (ARRAY(SELECT item FROM hours))
+             UNION ALL
+            SELECT id, tenant_key, subject_ref, payload, inserted_at FROM weir.packed(ARRAY(SELECT item FROM hours))) o
 )
 SELECT h.exporter, coalesce(o.customer, ''), coalesce(o.meter, ''), extract(epoch FROM h.hour)::bigint,
        h.customer, h.meter, trim_scale(h.amount), loss.resumed, now(),
@@ -73,12 +80,7 @@ SELECT h.exporter, coalesce(o.customer, ''), coalesce(o.meter, ''), extract(epoc
                   AND w.from_at >= h.hour AND w.from_at < h.hour + interval '1 hour'
                   AND w.aggregate IN ('sum', 'count'))
   FROM hours h
-  LEFT JOIN LATERAL (
-       SELECT tenant_key, inserted_at, payload ->> 'customer' AS customer,
-              substring(subject_ref FROM '^usage/(.+?)/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/') AS meter
-         FROM weir.outbox
-        WHERE id = h.item
-        LIMIT 1) o ON true
+  LEFT JOIN jsonb_to_record((TABLE items) -> h.item::text) o (tenant_key text, inserted_at timestamptz, customer text, meter text) ON true
  CROSS JOIN LATERAL (
        SELECT array_agg(upper(g)) || array_agg(o.inserted_at) FILTER (WHERE g @> o.inserted_at) AS resumed, max(upper(g)) AS last
          FROM weir.home, unnest(gaps) g

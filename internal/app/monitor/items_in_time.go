@@ -10,11 +10,19 @@ import (
 )
 
 // idsInTimeSQL reads only the primary key, which has the times too. Ids don't strictly follow the times, since rows may
-// be restored, so a bisection could miss items.
+// be restored, so a bisection could miss items. It looks only into the packs that lie partly in the range.
 const idsInTimeSQL = `
-SELECT coalesce(min(id), 1) - 1, coalesce(max(id), 0) + 1
-  FROM weir.outbox
- WHERE inserted_at >= $1 AND ($3 OR inserted_at < $2)`
+SELECT coalesce(min(first), 1) - 1, coalesce(max(last), 0) + 1
+  FROM (SELECT min(id), max(id) FROM weir.outbox WHERE inserted_at >= $1 AND ($3 OR inserted_at < $2)
+         UNION ALL
+        SELECT ids.*
+          FROM weir.packs k, LATERAL (SELECT inserted_from >= $1 AND ($3 OR inserted_until < $2)) p (within), LATERAL (
+               SELECT k.id, k.last_id WHERE within
+                UNION ALL
+               SELECT k.id + min(step), k.id + max(step)
+                 FROM unnest(k.id_steps, k.inserted) i (step, at)
+                WHERE NOT within AND at >= $1 AND ($3 OR at < $2)) ids
+         WHERE inserted_until >= $1 AND ($3 OR inserted_from < $2)) ranges (first, last)`
 
 // BoundByTime limits a filter to the ids of its range of time, so that a search reads no row outside it.
 func BoundByTime(ctx context.Context, db machine.DB, f inspect.Filter) (inspect.Filter, error) {

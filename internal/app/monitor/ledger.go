@@ -51,6 +51,12 @@ const (
 	hourTextSQL   = `to_char(hour AT TIME ZONE 'UTC', '/YYYY-MM-DD"T"HH24:')`
 )
 
+// These are the hours $2 as such texts, and their packs by packs_window_idx.
+const (
+	hourTextsSQL    = `ARRAY(SELECT ` + hourTextSQL + ` FROM unnest($2) hour)`
+	packsOfHoursSQL = `SELECT id FROM weir.packs WHERE subject_kind = 'window' AND weir.window_hours(ref_starts) && ` + hourTextsSQL
+)
+
 // ledgerSQL writes the entries that have changed; their names are the fields of Balance. $1 has the meters' event names,
 // and $2 the hours to read, or NULL for all. It returns how many rows of weir.usage their windows have, and had before.
 //
@@ -68,15 +74,21 @@ WITH windows AS MATERIALIZED (
      WHERE $2::timestamptz[] IS NULL OR ` + windowHourSQL + ` = ANY ($2)
      GROUP BY 1, 2
 ), named AS (
-    SELECT d.exporter, o.mode, d.state, d.open, d.attention, o.payload ->> 'meter' AS event, o.payload ->> 'customer' AS customer,
+    SELECT o.exporter, o.mode, o.state, o.open, o.attention, o.payload ->> 'meter' AS event, o.payload ->> 'customer' AS customer,
            (o.payload ->> 'value')::numeric + (SELECT coalesce(sum(m.value), 0) FROM ` + ledger.MergedSQL + `) AS value,
            date_bin('1 hour', (o.payload ->> 'timestamp')::timestamptz, '2000-01-01Z') AS billed,
            CASE WHEN split_part(o.subject_ref, '/', 3) LIKE '____-__-__T__:__:__Z' -- a pattern is slow, and only for meters with a slash
                 THEN ARRAY[split_part(o.subject_ref, '/', 2), left(split_part(o.subject_ref, '/', 3), 13)]
                 ELSE regexp_match(o.subject_ref, '^[a-z0-9_]+?/(.+?)/(\d{4}-\d\d-\d\dT\d\d):') END AS name
-      FROM weir.outbox o
-     CROSS JOIN LATERAL (SELECT * FROM weir.deliveries d WHERE d.id = o.id LIMIT 1) d
-     WHERE o.subject_kind = 'window' AND ($2 IS NULL OR ` + itemHourSQL + ` = ANY (ARRAY(SELECT ` + hourTextSQL + ` FROM unnest($2) hour)))
+      FROM (SELECT o.id, d.exporter, o.mode, o.subject_kind, o.subject_ref, o.payload, o.inserted_at, d.state, d.open, d.attention
+              FROM weir.outbox o
+             CROSS JOIN LATERAL (SELECT * FROM weir.deliveries d WHERE d.id = o.id LIMIT 1) d
+             WHERE o.subject_kind = 'window' AND ($2 IS NULL OR ` + itemHourSQL + ` = ANY (` + hourTextsSQL + `))
+             UNION ALL
+            SELECT id, exporter, mode, subject_kind, subject_ref, payload, inserted_at, state, open, attention
+              FROM weir.packed_items o
+             WHERE subject_kind = 'window'
+               AND ($2 IS NULL OR pack = ANY (ARRAY(` + packsOfHoursSQL + `)) AND ` + itemHourSQL + ` = ANY (` + hourTextsSQL + `))) o
     OFFSET 0
 ), surplus AS MATERIALIZED (
     SELECT row_number() OVER () AS id, exporter, mode, meter, customer, hour, sum(differs) AS differs, sum(acknowledged) AS acknowledged

@@ -104,6 +104,12 @@ SELECT json_agg(h ORDER BY since, meter)
                  ORDER BY since, meter
                  LIMIT least(20, $1::integer)) u) h`
 
+// firstPackedSQL is the first acceptance of an unconfirmed item in the 200 packs that have waited longest.
+const firstPackedSQL = `(
+SELECT min(CASE WHEN unconfirmed = cardinality(id_steps) THEN accepted_from
+                ELSE (SELECT min(accepted_at) FROM weir.packed_items WHERE pack = k.id AND confirmed_at IS NULL) END)
+  FROM (SELECT * FROM weir.packs WHERE unconfirmed > 0 ORDER BY accepted_until LIMIT 200) k)`
+
 // firstAcceptedSQL begins behind the removed messages, whose rows an old snapshot may keep.
 const firstAcceptedSQL = `coalesce(
        (SELECT accepted_at FROM weir.deliveries
@@ -114,10 +120,10 @@ const firstAcceptedSQL = `coalesce(
                                  AND NOT EXISTS (SELECT FROM weir.relays WHERE lanes - $4::text[] <> '{}'))
          ORDER BY accepted_at
          LIMIT 1),
-       (SELECT accepted_at FROM weir.deliveries
-         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted'
-         ORDER BY accepted_at
-         LIMIT 1))`
+       least((SELECT accepted_at FROM weir.deliveries
+               WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL AND state = 'accepted'
+               ORDER BY accepted_at
+               LIMIT 1), ` + firstPackedSQL + `))`
 
 const safetySQL = `
 WITH audits AS (
@@ -126,6 +132,8 @@ WITH audits AS (
     SELECT at, result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + inspect.DiffersSQL + ` LIMIT $1::integer
+), resent AS (
+    SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer
 )
 SELECT (SELECT at FROM latest) AS audited,
        (SELECT result -> 'unstaged' FROM latest) AS unstaged,
@@ -136,9 +144,15 @@ SELECT (SELECT at FROM latest) AS audited,
        || coalesce((SELECT result::jsonb FROM audits WHERE kind = 'meters' AND next_at > now() - interval '20 minutes'), '[]') AS problems,
        ` + firstAcceptedSQL + ` AS first_accepted,
        ARRAY(SELECT p.item_id
-               FROM (SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer) p
+               FROM resent p
               WHERE (SELECT d.state = 'accepted' AND ` + doubt.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
                       WHERE d.id = p.item_id AND d.exporter <> ALL ($4::text[]))
+              UNION
+             SELECT d.id
+               FROM weir.leaders(ARRAY(TABLE resent)) l, LATERAL (
+                    SELECT id FROM weir.packed_items
+                     WHERE leader = l.leader AND unconfirmed > 0 AND id = ANY (l.ids) AND state = 'accepted'
+                    OFFSET 0) d
               UNION -- only a second send makes an accepted item a candidate for a surplus
              SELECT (c ->> 'id')::bigint
                FROM drifts, jsonb_array_elements(candidates) c

@@ -27,7 +27,7 @@ const (
 )
 
 // tenantsSQL skips through the index of the windows, so it reads one entry for each source and tenant. In the outbox
-// it reads the newest items, and skips through the index of customers for the last item of each.
+// it reads the newest items, and skips through the index of customers for the last item of each. So it does in the packs.
 const tenantsSQL = `
 WITH RECURSIVE counted (source, key, n) AS (
     SELECT source, $1::text COLLATE "C", 0 FROM weir.cursors
@@ -46,12 +46,25 @@ WITH RECURSIVE counted (source, key, n) AS (
                      ORDER BY ` + ledger.CustomerSQL + ` DESC, o.inserted_at DESC
                      LIMIT 1) i
      WHERE l.n <= $4::integer
+), last_packs (hash, tenant_key, customer, n) AS (
+    SELECT 2147483648, NULL::text, NULL::text, 0
+     UNION ALL
+    SELECT k.*, l.n + 1
+      FROM last_packs l,
+           LATERAL (SELECT hashtext(customer)::bigint, tenant_key, customer
+                      FROM weir.packs
+                     WHERE hashtext(customer) < l.hash
+                     ORDER BY hashtext(customer) DESC, inserted_until DESC
+                     LIMIT 1) k
+     WHERE l.n <= $4::integer
 ), enqueued AS (
     SELECT tenant_key COLLATE "C" AS key, array_agg(DISTINCT customer COLLATE "C") AS customers, bool_or(recent) AS recent
       FROM ((SELECT tenant_key, payload ->> 'customer' AS customer, true AS recent
                FROM weir.outbox ORDER BY id DESC LIMIT $3::integer)
              UNION
-            SELECT tenant_key, customer, false FROM last_items) i
+            (SELECT tenant_key, customer, true FROM weir.packs ORDER BY id DESC LIMIT $3::integer)
+             UNION
+            SELECT tenant_key, customer, false FROM (TABLE last_items UNION ALL TABLE last_packs) l) i
      WHERE tenant_key COLLATE "C" > $1 AND customer <> ''
      GROUP BY 1
      ORDER BY 1
@@ -67,7 +80,7 @@ SELECT key, coalesce((SELECT min(tenant_name) FROM weir.customers WHERE tenant_k
        (SELECT count(*) FROM weir.invoice_lines l
          WHERE ` + ledger.UndecidedSQL + ` AND l.customer = ANY (c.customers || key)) AS unsettled,
        CASE WHEN e.recent OR key IN (SELECT key FROM known) THEN key ELSE e.customers[1] END AS lookup,
-       EXISTS (SELECT FROM last_items WHERE n > $4::integer) AS partial
+       EXISTS (SELECT FROM (TABLE last_items UNION ALL TABLE last_packs) l WHERE n > $4::integer) AS partial
   FROM page
   LEFT JOIN enqueued e USING (key),
        LATERAL (SELECT coalesce(array_agg(DISTINCT customer COLLATE "C"), e.customers) AS customers

@@ -145,9 +145,8 @@ WITH meters AS MATERIALIZED (
            (SELECT $1 AS customer UNION SELECT customer FROM weir.customers WHERE tenant_key = $1) customers
 )
 SELECT (SELECT json_agg(w) FROM (SELECT ` + windowSQL + ` FROM windows w ORDER BY from_at, dimensions) w) AS windows,
-       (SELECT json_agg(json_build_object('id', o.id, 'state', d.state, 'value', o.payload -> 'value') ORDER BY o.id)
-          FROM identities i, weir.by_identity(i.identity) o
-          JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])) AS items,
+       (SELECT json_agg(json_build_object('id', id, 'state', state, 'value', payload -> 'value') ORDER BY id)
+          FROM weir.items_by_identity(ARRAY(TABLE identities))) AS items,
        p.*
   FROM (SELECT) one
   LEFT JOIN (SELECT found AS provider, checked_at AS comparedat, true AS differs

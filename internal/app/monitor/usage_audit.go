@@ -79,7 +79,7 @@ SELECT cut, rows,
 // for statements that read few rows.
 const plansSQL = `
 SET LOCAL enable_hashjoin = on; SET LOCAL enable_mergejoin = on; SET LOCAL plan_cache_mode = force_custom_plan;
-SET LOCAL max_parallel_workers_per_gather = 0; SET LOCAL synchronous_commit = off`
+SET LOCAL enable_bitmapscan = on; SET LOCAL max_parallel_workers_per_gather = 0; SET LOCAL synchronous_commit = off`
 
 // scanSQL lets it read whole tables too.
 const scanSQL = `

@@ -75,7 +75,7 @@ const signUpTakes = time.Hour
 const namedSQL = `
 SELECT EXISTS (SELECT FROM unnest($2::text[]) name, weir.customers
                 WHERE hashtext(customer) = hashtext(name) AND customer = name AND exporter = $1)
-    OR NOT EXISTS (SELECT FROM weir.windows) AND EXISTS (SELECT FROM weir.outbox)`
+    OR NOT EXISTS (SELECT FROM weir.windows) AND (EXISTS (SELECT FROM weir.outbox) OR EXISTS (SELECT FROM weir.packs))`
 
 // Forgotten returns a problem for each subscriber that no tenant has named for longer than a sign-up takes.
 func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Problem, error) {

@@ -104,15 +104,24 @@ func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed 
 	wide := w.Rule
 	wide.Accepted = true
 	found, err := w.store.Removable(ctx, wide, after, upTo)
-	before := old.Due
+	var due, unconfirmed int64
 	for _, f := range found {
 		if f.State == string(machine.Accepted) && !w.Rule.Accepted {
-			old.Unconfirmed += f.Items
+			unconfirmed += f.Items
 		} else {
-			old.Due += f.Items
+			due += f.Items
 		}
 	}
-	if err != nil || old.Due == before || w.dry {
+	if due > 0 && unconfirmed > 0 { // those keep the confirmed items of their packs
+		found, err = w.store.Removable(ctx, w.Rule, after, upTo)
+		due = 0
+		for _, f := range found {
+			due += f.Items
+		}
+	}
+	old.Due += due
+	old.Unconfirmed += unconfirmed
+	if err != nil || due == 0 || w.dry {
 		return 0, err
 	}
 	return w.store.Remove(ctx, w.Rule, after, upTo)

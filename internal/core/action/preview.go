@@ -104,17 +104,23 @@ DELETE FROM weir.proofs
    AND made_at >= clock_timestamp() - $3 * interval '1 second'
 RETURNING item_id, lease_token, identity, from_state, to_state, why`
 
+// lockShownSQL also has the state of the items that were finished and packed since.
 const lockShownSQL = `
-SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
-                  WHEN d.abandoned_at IS NOT NULL THEN 'abandoned'
-                  WHEN d.state <> s.state THEN d.state
-                  WHEN d.lease_token <> s.token THEN d.state || ' again'
-                  ELSE '' END
-  FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[]) AS s (id, token, identity, state)
-  JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
-  JOIN weir.outbox o ON o.id = ANY (ARRAY[s.id])
- ORDER BY d.id
-   FOR UPDATE OF d`
+WITH locked AS MATERIALIZED (
+    SELECT d.id, CASE WHEN o.identity <> s.identity THEN 'another item'
+                      WHEN d.abandoned_at IS NOT NULL THEN 'abandoned'
+                      WHEN d.state <> s.state THEN d.state
+                      WHEN d.lease_token <> s.token THEN d.state || ' again'
+                      ELSE '' END
+      FROM unnest($1::bigint[], $2::bigint[], $3::bytea[], $4::text[]) AS s (id, token, identity, state)
+      JOIN weir.deliveries d ON d.id = ANY (ARRAY[s.id])
+      JOIN weir.outbox o ON o.id = ANY (ARRAY[s.id])
+     ORDER BY d.id
+       FOR UPDATE OF d
+)
+TABLE locked
+ UNION ALL
+SELECT id, state FROM weir.packed(ARRAY(SELECT unnest($1::bigint[]) EXCEPT SELECT id FROM locked))`
 
 // TakeShown takes the next portion out of a preview, and locks its items until tx ends. It returns those that are still
 // as they were shown, and the others. It returns nothing at the end, and after ProofLife.

@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,33 +58,59 @@ type condition struct {
 	value   any
 	onItems string // on weir.deliveries d and weir.outbox o
 	onQueue string // the same on weir.attention a; "" if that can't tell
+	onPacks packCondition
+}
+
+// packCondition holds for a row k of weir.packs if one of its items meets a condition.
+type packCondition struct {
+	sql   string // "" if any pack may have such an item
+	exact bool   // then all of its items meet it
+}
+
+func allIf(sql string) packCondition  { return packCondition{sql: sql, exact: true} }
+func someIf(sql string) packCondition { return packCondition{sql: sql} }
+
+func withSubject(test string) packCondition {
+	return someIf(`EXISTS (SELECT FROM unnest(k.ref_starts, k.ref_uuids) r (start, uuid) WHERE concat(start, uuid) ` + test + `)`)
+}
+
+func withIDs(array string) packCondition {
+	return someIf(`k.leader = ANY (ARRAY(SELECT leader FROM weir.leaders(` + array + `)))`)
 }
 
 // narrowing returns the conditions that select by more than state and position.
 func (f *Filter) narrowing() []condition {
-	list := func(values []string, onItems, onQueue string) condition {
-		return condition{len(values) > 0, values, onItems, onQueue}
+	list := func(values []string, onItems, onQueue string, onPacks packCondition) condition {
+		return condition{len(values) > 0, values, onItems, onQueue, onPacks}
 	}
+	const (
+		ofAct     = `SELECT item_id FROM weir.operations WHERE act_id = $`
+		ofPreview = `SELECT item_id FROM weir.proofs WHERE preview = $`
+		ageAgo    = `now() - $ * interval '1 second'`
+	)
+	rare := someIf(`k.rare_columns IS NOT NULL`)
 	return []condition{
-		list(f.Lanes, `d.exporter = ANY ($)`, `a.lane = ANY ($)`),
-		list(f.Tenants, `o.tenant_key = ANY ($)`, `a.tenant = ANY ($)`),
-		list(f.Kinds, `o.subject_kind = ANY ($)`, ``),
-		list(f.Subjects, `o.subject_ref = ANY ($)`, `a.subject = ANY ($)`),
-		list(patterns("%", f.SubjectParts), `o.subject_ref LIKE ANY ($)`, `a.subject LIKE ANY ($)`),
-		list(f.Sources, `o.source = ANY ($)`, `a.source = ANY ($)`),
-		list(f.OrderKeys, `o.order_key = ANY ($)`, `a.order_key = ANY ($)`),
-		list(f.Mappings, `o.mapping_version = ANY ($)`, ``),
-		list(f.Customers, f.customersSQL(), `a.customer = ANY ($)`),
-		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`),
-		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`),
-		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``),
-		{len(f.Payload) > 0, payloadPredicate(f.Payload), `o.payload @@ (SELECT $::text::jsonpath)`, ``},
-		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``},
-		{f.Age > 0, f.Age.Seconds(), `o.inserted_at <= now() - $ * interval '1 second'`, `a.since <= now() - $ * interval '1 second'`},
-		{!f.Since.IsZero(), f.Since, `o.inserted_at >= $`, `a.since >= $`},
-		{!f.Until.IsZero(), f.Until, `o.inserted_at < $`, `a.since < $`},
-		{f.Act != 0, f.Act, `d.id IN (SELECT item_id FROM weir.operations WHERE act_id = $)`, ``},
-		{f.Preview != "", f.Preview, `d.id IN (SELECT item_id FROM weir.proofs WHERE preview = $)`, ``},
+		list(f.Lanes, `d.exporter = ANY ($)`, `a.lane = ANY ($)`, allIf(`k.exporter = ANY ($)`)),
+		list(f.Tenants, `o.tenant_key = ANY ($)`, `a.tenant = ANY ($)`, allIf(`k.tenant_key = ANY ($)`)),
+		list(f.Kinds, `o.subject_kind = ANY ($)`, ``, allIf(`k.subject_kind = ANY ($)`)),
+		list(f.Subjects, `o.subject_ref = ANY ($)`, `a.subject = ANY ($)`, withSubject(`= ANY ($)`)),
+		list(patterns("%", f.SubjectParts), `o.subject_ref LIKE ANY ($)`, `a.subject LIKE ANY ($)`, withSubject(`LIKE ANY ($)`)),
+		list(f.Sources, `o.source = ANY ($)`, `a.source = ANY ($)`, rare),
+		list(f.OrderKeys, `o.order_key = ANY ($)`, `a.order_key = ANY ($)`, rare),
+		list(f.Mappings, `o.mapping_version = ANY ($)`, ``, allIf(`k.mapping_version = ANY ($)`)),
+		list(f.Customers, f.customersSQL(), `a.customer = ANY ($)`,
+			allIf(`hashtext(k.customer) = ANY (ARRAY(SELECT hashtext(c) FROM unnest($::text[]) c)) AND k.customer = ANY ($)`)),
+		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`,
+			someIf(`(k.shared_payload ->> 'meter' = ANY ($)) IS NOT FALSE`)),
+		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`, rare),
+		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``, rare),
+		{len(f.Payload) > 0, payloadPredicate(f.Payload), `o.payload @@ (SELECT $::text::jsonpath)`, ``, packCondition{}},
+		{f.Contains != "", f.Contains, `o.payload @> $::text::jsonb`, ``, packCondition{}},
+		{f.Age > 0, f.Age.Seconds(), `o.inserted_at <= ` + ageAgo, `a.since <= ` + ageAgo, someIf(`k.inserted_from <= ` + ageAgo)},
+		{!f.Since.IsZero(), f.Since, `o.inserted_at >= $`, `a.since >= $`, someIf(`k.inserted_until >= $`)},
+		{!f.Until.IsZero(), f.Until, `o.inserted_at < $`, `a.since < $`, someIf(`k.inserted_from < $`)},
+		{f.Act != 0, f.Act, `d.id IN (` + ofAct + `)`, ``, withIDs(`ARRAY(` + ofAct + `)`)},
+		{f.Preview != "", f.Preview, `d.id IN (` + ofPreview + `)`, ``, withIDs(`ARRAY(` + ofPreview + `)`)},
 	}
 }
 
@@ -122,33 +149,55 @@ func (f *Filter) Narrowed() bool {
 	return slices.ContainsFunc(f.narrowing(), func(c condition) bool { return c.set })
 }
 
-// selection is a filter in SQL: FROM and WHERE.
+// selection is a filter in SQL.
 type selection struct {
-	items string // of d and o
-	ids   string // of as little as it takes to select the column id
+	items string // FROM and WHERE, of d and o
+	ids   string // the same of as little as it takes to select the column id
 	args  []any
+
+	onPacks, inPacks string // conditions on a pack k, and on d and o as one of its items
+	after, before    string // the bounds of the ids
 }
 
 func (f *Filter) selection() (s selection) {
+	s.after = "0::bigint"
+	s.before = strconv.FormatInt(math.MaxInt64-longestSpan, 10)
 	var onItems, onQueue string
-	for _, c := range append(f.narrowing(),
-		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``},
-		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`},
-		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``},
-		condition{f.InDoubt, true, `$ AND ` + doubt.SQL, ``},
-		condition{f.After != 0, f.After, `d.id > $ AND o.id > $`, `a.id > $`},
-		condition{f.Before != 0, f.Before, `d.id < $ AND o.id < $`, `a.id < $`},
-	) {
-		if !c.set {
-			continue
-		}
+	add := func(c condition) (parameter string) {
 		s.args = append(s.args, c.value)
-		parameter := "$" + strconv.Itoa(len(s.args))
+		parameter = "$" + strconv.Itoa(len(s.args))
+		and := func(sql string) string { return " AND " + strings.ReplaceAll(sql, "$", parameter) }
 		if f.Attention && c.onQueue != "" {
-			onQueue += " AND " + strings.ReplaceAll(c.onQueue, "$", parameter)
+			onQueue += and(c.onQueue)
 		} else {
-			onItems += " AND " + strings.ReplaceAll(c.onItems, "$", parameter)
+			onItems += and(c.onItems)
 		}
+		if c.onPacks.sql != "" {
+			s.onPacks += and(c.onPacks.sql)
+		}
+		if !c.onPacks.exact {
+			s.inPacks += and(c.onItems)
+		}
+		return parameter
+	}
+	for _, c := range append(f.narrowing(),
+		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``, withIDs(`$::bigint[]`)},
+		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`, someIf(f.statesOfPack())},
+		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``, packCondition{}},
+		condition{f.InDoubt, true, `$ AND ` + doubt.SQL, ``, packCondition{}},
+	) {
+		if c.set {
+			add(c)
+		}
+	}
+	// The spans of packedSQL keep a pack's items within these two.
+	if f.After != 0 {
+		s.after = add(condition{true, f.After, `d.id > $ AND o.id > $`, `a.id > $`, allIf(`k.last_id > $`)})
+		s.after = "least(greatest(" + s.after + ", 0), " + s.before + ")"
+	}
+	if f.Before != 0 {
+		before := add(condition{true, f.Before, `d.id < $ AND o.id < $`, `a.id < $`, allIf(`k.id < $`)})
+		s.before = "least(greatest(" + before + ", 0), " + s.before + ")"
 	}
 	queue := ` FROM weir.attention a WHERE true` + onQueue
 	s.items = ` FROM weir.deliveries d JOIN weir.outbox o USING (id) WHERE ` + f.indexed() + onItems
@@ -187,18 +236,29 @@ func (f *Filter) order() string {
 	return ` ORDER BY id DESC`
 }
 
+// withPacked completes a statement that selects up to limit unpacked items. fromPacks selects the same columns by the
+// step "packed", which has ids.
+func (f *Filter) withPacked(s selection, unpacked, fromPacks string, limit int) string {
+	if !f.mayBePacked() {
+		return unpacked
+	}
+	return `WITH RECURSIVE unpacked AS MATERIALIZED (` + unpacked + `)` + f.packed(s, limit) + `
+TABLE unpacked UNION ALL (` + fromPacks + `)`
+}
+
 // CountItems returns how many items f selects, up to f.Limit.
 func CountItems(ctx context.Context, db machine.DB, f Filter) (n int64, err error) {
-	s := f.selection()
-	return fetch.Value[int64](ctx, db, "count items",
-		`SELECT count(*) FROM (SELECT`+s.ids+` LIMIT `+strconv.Itoa(f.Limit)+`) s`, s.args...)
+	s, limit := f.selection(), ` LIMIT `+strconv.Itoa(f.Limit)
+	ids := f.withPacked(s, `SELECT id`+s.ids+limit, `TABLE packed`, f.Limit)
+	return fetch.Value[int64](ctx, db, "count items", `SELECT count(*) FROM (SELECT FROM (`+ids+`) i`+limit+`) s`, s.args...)
 }
 
 // Beyond returns the id of the first item that f would select after its Limit, or 0 if there is none.
 func Beyond(ctx context.Context, db machine.DB, f Filter) (id int64, err error) {
 	s := f.selection()
+	ids := f.withPacked(s, `SELECT id`+s.ids+f.order()+` LIMIT `+strconv.Itoa(f.Limit+1), `TABLE packed`, f.Limit+1)
 	return fetch.Value[int64](ctx, db, "count items",
-		`SELECT coalesce((SELECT id`+s.ids+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
+		`SELECT coalesce((SELECT id FROM (`+ids+`) i`+f.order()+` OFFSET `+strconv.Itoa(f.Limit)+` LIMIT 1), 0)`, s.args...)
 }
 
 // Queued are the items that wait for a person in one state and for one reason.

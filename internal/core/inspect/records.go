@@ -25,7 +25,9 @@ func EachRecord(ctx context.Context, db machine.DB, f Filter, do func(*machine.R
 	if f.Brief {
 		payload = "NULL::jsonb"
 	}
-	rows, err := db.Query(ctx, fmt.Sprintf(machine.RecordsSQL, payload, s.items, f.order(), f.Limit), s.args...)
+	records := func(from string) string { return fmt.Sprintf(machine.RecordsSQL, payload, from, f.order(), f.Limit) }
+	both := f.withPacked(s, records(s.items), records(packedRecordsSQL), f.Limit)
+	rows, err := db.Query(ctx, `SELECT * FROM (`+both+`) r`+f.order()+` LIMIT `+strconv.Itoa(f.Limit), s.args...)
 	if err != nil {
 		return fmt.Errorf("read items: %w", err)
 	}
@@ -54,7 +56,7 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 		return 0, &NameError{Name: name}
 	}
 	id, err := fetch.Value[int64](ctx, db, "find "+name,
-		`SELECT id FROM weir.by_identity($1) LIMIT 1`, identity[:])
+		`SELECT id FROM weir.items_by_identity(ARRAY[$1::bytea]) LIMIT 1`, identity[:])
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, machine.ErrNotFound)
 	}

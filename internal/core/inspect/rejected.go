@@ -27,7 +27,15 @@ SELECT exporter, mode, meter, period_start,
 const laterSQL = `
 WITH rejected AS MATERIALIZED (SELECT tenant_key, payload FROM weir.outbox WHERE id = ANY ($3))
 SELECT id
-  FROM weir.outbox
+  FROM (SELECT id, exporter, tenant_key, subject_kind, subject_ref, payload FROM weir.outbox
+         UNION ALL
+        SELECT id, exporter, tenant_key, subject_kind, subject_ref, payload
+          FROM weir.packed_items
+         WHERE last_id > $2
+           AND (tenant_key IN (SELECT tenant_key FROM rejected)
+                OR customer IN (SELECT payload ->> 'customer' FROM rejected)
+                OR used_from <= (SELECT max(weir.used_at(payload)) FROM rejected)
+                   AND used_until >= (SELECT min(weir.used_at(payload)) FROM rejected))) items
  WHERE exporter = $1 AND id > $2 AND subject_kind NOT IN ('window', 'carry') AND subject_ref !~ '~\d+$'
    AND (tenant_key IN (SELECT tenant_key FROM rejected)
         OR payload -> 'customer' IN (SELECT payload -> 'customer' FROM rejected)
@@ -35,10 +43,12 @@ SELECT id
  LIMIT $4`
 
 // correctionsSQL adds until when corrections may be missing. Where items were removed, one of more than a day ago may
-// be among them.
+// be among them. Packed ones leave no row in weir.removed_items.
 const correctionsSQL = `
 SELECT ARRAY(` + laterSQL + `),
-       coalesce((SELECT now() - interval '1 day' FROM weir.removed_items WHERE exporter = $1 LIMIT 1), 'epoch')`
+       CASE WHEN EXISTS (SELECT FROM weir.removed_items WHERE exporter = $1)
+              OR EXISTS (SELECT FROM weir.removals WHERE confirmed ? $1::text OR unconfirmed ? $1::text)
+            THEN now() - interval '1 day' ELSE 'epoch' END`
 
 // WriteOff is an invoice line whose write-off covers the items that wait for a person.
 type WriteOff struct {

@@ -12,19 +12,23 @@ import (
 
 // removedSQL returns a time from which on no confirmed usage was removed, or no row if the lane has lost no item. Each
 // of four times is one:
-//   - The latest removal.
+//   - The latest removal. A pack leaves no time of its removal, so its last confirmation stands for that.
 //   - The oldest confirmation that is left, since items are removed by that time. The day allows for a pass of
-//     retention that is under way. Looking only at the first items can make this time later, which is safe.
+//     retention that is under way. Looking only at the first items can make this time later, which is safe. A pack
+//     goes by its last confirmation, once it has all.
 //   - The latest confirmation that was removed. It is a month earlier where invoices confirm all items on one day.
 //   - The latest hour with confirmed usage, which weir.buckets keeps for $2 seconds.
 const removedSQL = `
 SELECT least(at,
              (SELECT min(confirmed_at) + interval '1 day'
-                FROM (SELECT confirmed_at FROM weir.deliveries
-                       WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000) oldest),
-             (SELECT max((confirmed ->> $1::text)::timestamptz) + interval '1 day' FROM weir.removals),
+                FROM ((SELECT confirmed_at FROM weir.deliveries
+                        WHERE exporter = $1 AND confirmed_at IS NOT NULL ORDER BY id LIMIT 1000)
+                       UNION ALL
+                      (SELECT confirmed_until FROM weir.packs WHERE exporter = $1 AND unconfirmed = 0 ORDER BY id LIMIT 1000)) oldest),
+             last_confirmed + interval '1 day',
              (SELECT greatest(max(hour), now() - $2 * interval '1 second') FROM weir.buckets WHERE exporter = $1))
-  FROM coalesce((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1),
+  FROM (SELECT max((confirmed ->> $1::text)::timestamptz) FROM weir.removals) r (last_confirmed),
+       coalesce(greatest((SELECT max(removed_at) FROM weir.removed_items WHERE exporter = $1), last_confirmed),
                 (SELECT now() FROM weir.removals WHERE removed ? $1::text AND merged_in IS NULL LIMIT 1)) AS at
  WHERE at IS NOT NULL`
 

@@ -21,8 +21,9 @@ type Store struct {
 	MessageLanes []string
 }
 
-// Remove deletes the rows of finished items with ids in (after, upTo], and announces the deletion to the stream. It
-// returns how many it removed. Keep the span small: one call is one transaction, unless that fails.
+// Remove deletes the finished items with ids in (after, upTo], and announces the deletion to the stream. A pack goes as a
+// whole, by its own id. Remove returns how many items it removed.
+// Keep the span small: one call is one transaction, unless that fails.
 //
 // Errors: apart.RowErrors, after the other items are removed.
 func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
@@ -33,7 +34,7 @@ func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (remo
 	if failure == nil {
 		return removed, nil
 	}
-	ids, err := fetch.Values[int64](ctx, s.DB, "remove", finishedIDsSQL, s.retentionArgs(r, after, upTo)...)
+	ids, err := fetch.Values[int64](ctx, s.DB, "remove", finishedOrPacksSQL, s.retentionArgs(r, after, upTo)...)
 	if err != nil {
 		return 0, failure
 	}
@@ -58,13 +59,30 @@ SELECT c.id
    AND ` + finished + `
  ORDER BY c.id`
 
+// finishedPacksSQL follows FROM.
+const finishedPacksSQL = `weir.packs k WHERE k.id > $1 AND k.id <= $2 AND ` + finishedPack
+
+const finishedOrPacksSQL = `(` + finishedIDsSQL + `) UNION SELECT k.id FROM ` + finishedPacksSQL + ` ORDER BY 1`
+
+// cutoff is the time before which an item must have finished.
+const cutoff = `coalesce($5, clock_timestamp()) - $3 * interval '1 second'`
+
+// finishedPack is finished for all items of the pack k. None of them is abandoned or in doubt.
+const finishedPack = `$6 IN ('', k.exporter)
+       AND (k.confirmed_until >= ` + cutoff + `) IS NOT TRUE
+       AND (k.unconfirmed = 0
+            OR $4 AND k.accepted_until < ` + cutoff + `
+               AND (NOT EXISTS (SELECT FROM weir.drifts WHERE resolved_at IS NULL)
+                    OR NOT EXISTS (SELECT FROM weir.drifts f
+                                    WHERE f.resolved_at IS NULL AND f.exporter = k.exporter AND f.hour <= k.accepted_until + ` + ahead + `)))`
+
 // finished selects the items that may be removed: confirmed ones, accepted ones if the caller wants that ($4), and
 // abandoned ones unless the caller keeps them ($7). Their time counts from when they were finished, not from their
 // insertion. An accepted item stays if its removal would keep an hour that differs from being compared
 // again (see RemovedUntil), and while it is in doubt, unless its doubt has lapsed.
 const finished = `$6 IN ('', c.exporter)
-       AND (c.state = 'confirmed' AND c.confirmed_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
-            OR $4 AND c.state = 'accepted' AND c.accepted_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second'
+       AND (c.state = 'confirmed' AND c.confirmed_at < ` + cutoff + `
+            OR $4 AND c.state = 'accepted' AND c.accepted_at < ` + cutoff + `
                AND CASE WHEN starts_with(c.provider_ref, 'duplicate')
                         THEN ` + doubtLapsed + `
                              OR (SELECT NOT ` + doubt.SQL + ` FROM weir.deliveries d WHERE d.id = c.id)
@@ -72,7 +90,7 @@ const finished = `$6 IN ('', c.exporter)
                AND (NOT EXISTS (SELECT FROM weir.drifts WHERE resolved_at IS NULL) -- asked once, not for each item
                     OR NOT EXISTS (SELECT FROM weir.drifts f
                                     WHERE f.resolved_at IS NULL AND f.exporter = c.exporter AND f.hour <= c.accepted_at + ` + ahead + `))
-            OR NOT $7 AND c.abandoned_at < coalesce($5, clock_timestamp()) - $3 * interval '1 second')`
+            OR NOT $7 AND c.abandoned_at < ` + cutoff + `)`
 
 // doubtLapsed is the condition that c is in a lane of messages ($8), and that each lost time that began before its
 // acceptance has been over for $9 seconds.
@@ -104,21 +122,32 @@ WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
     RETURNING d.id, d.exporter, d.state, d.accepted_at, d.confirmed_at
 ), intents AS (
     DELETE FROM weir.outbox o USING rest WHERE o.id = ANY (ARRAY[rest.id])
+), packs AS MATERIALIZED (
+    SELECT * FROM weir.remove_packs(ARRAY(SELECT k.id FROM ` + finishedPacksSQL + `), ` + cutoff + `)
 ), removed AS (
     SELECT exporter, state, count(*) AS n FROM gone GROUP BY exporter, state
+     UNION ALL
+    SELECT lane, s.state, -sum(s.n)
+      FROM packs, LATERAL (VALUES ('packed_accepted', accepted), ('packed_confirmed', confirmed)) s (state, n)
+     WHERE s.n > 0
+     GROUP BY 1, 2
 ), former AS (
     DELETE FROM weir.removals r USING (SELECT id FROM weir.removals ORDER BY id FOR UPDATE SKIP LOCKED) f
-     WHERE r.id = f.id AND EXISTS (SELECT FROM gone)
+     WHERE r.id = f.id AND EXISTS (SELECT FROM removed)
     RETURNING r.unconfirmed, r.confirmed
 ), unconfirmed AS (
     SELECT exporter, max(accepted_at) AS latest
       FROM (SELECT exporter, accepted_at FROM gone WHERE state = 'accepted'
+             UNION ALL
+            SELECT lane, accepted_at FROM packs WHERE accepted > 0
              UNION ALL
             SELECT key, value::timestamptz FROM former, jsonb_each_text(former.unconfirmed)) u
      GROUP BY exporter
 ), confirmed AS (
     SELECT exporter, max(confirmed_at) AS latest
       FROM (SELECT exporter, confirmed_at FROM gone WHERE state = 'confirmed'
+             UNION ALL
+            SELECT lane, confirmed_at FROM packs WHERE confirmed > 0
              UNION ALL
             SELECT key, value::timestamptz FROM former, jsonb_each_text(former.confirmed)) c
      GROUP BY exporter
@@ -129,7 +158,7 @@ WITH rest AS MATERIALIZED (` + finishedIDsSQL + `
       FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM removed GROUP BY exporter) e
     HAVING count(*) > 0
 )
-SELECT coalesce(sum(n), 0)::bigint FROM removed, set_config('weir.forget_identities', $10::boolean::text, true)`
+SELECT coalesce(sum(abs(n)), 0)::bigint FROM removed, set_config('weir.forget_identities', $10::boolean::text, true)`
 
 // Retention says which items Remove removes.
 type Retention struct {
@@ -159,6 +188,13 @@ func (s Store) retentionArgs(r Retention, after, bound int64) []any {
 	}
 }
 
+const nextIDSQL = `
+(SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id LIMIT 1)
+ UNION ALL
+(SELECT id FROM weir.packs WHERE id > $1 ORDER BY id LIMIT 1)
+ ORDER BY 1
+ LIMIT 1`
+
 // RemoveAll is Remove for all ids, in steps of span ids. It skips gaps. If it fails, the items that it has removed stay
 // removed.
 //
@@ -166,7 +202,7 @@ func (s Store) retentionArgs(r Retention, after, bound int64) []any {
 func (s Store) RemoveAll(ctx context.Context, r Retention, span int64) (removed int64, err error) {
 	var refused apart.RowErrors
 	for last := int64(0); ; last += span {
-		first, err := fetch.Values[int64](ctx, s.DB, "remove", `SELECT id FROM weir.deliveries WHERE id > $1 ORDER BY id LIMIT 1`, last)
+		first, err := fetch.Values[int64](ctx, s.DB, "remove", nextIDSQL, last)
 		if err != nil || len(first) == 0 {
 			return removed, refused.Or(err)
 		}
@@ -187,11 +223,17 @@ type Removable struct {
 }
 
 const removableSQL = `
-SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned' END AS state, count(*) AS items
-  FROM weir.deliveries c
- WHERE c.id > $1
-   AND c.id <= $2
-   AND ` + finished + `
+SELECT exporter, state, sum(items)::bigint AS items
+  FROM (SELECT c.exporter, CASE WHEN c.abandoned_at IS NULL THEN c.state ELSE 'abandoned' END AS state, 1 AS items
+          FROM weir.deliveries c
+         WHERE c.id > $1
+           AND c.id <= $2
+           AND ` + finished + `
+         UNION ALL
+        SELECT exporter, s.*
+          FROM (SELECT * FROM ` + finishedPacksSQL + `) k,
+               LATERAL (VALUES ('accepted', unconfirmed), ('confirmed', items - unconfirmed)) s (state, items)) f
+ WHERE items > 0
  GROUP BY 1, 2
  ORDER BY 1, 2`
 
@@ -201,13 +243,30 @@ func (s Store) Removable(ctx context.Context, r Retention, after, upTo int64) ([
 		removableSQL, s.retentionArgs(r, after, upTo)...)
 }
 
+// removableIDsSQL goes through weir.packed_ids in its order, so it ends at the limit.
 const removableIDsSQL = `
-SELECT c.id
-  FROM weir.deliveries c
- WHERE c.id > $1
-   AND ` + finished + `
-   AND EXISTS (SELECT FROM weir.outbox o WHERE o.id = c.id) -- or rows with nothing to show would fill the page
- ORDER BY c.id
+(SELECT c.id
+   FROM weir.deliveries c
+  WHERE c.id > $1
+    AND ` + finished + `
+    AND EXISTS (SELECT FROM weir.outbox o WHERE o.id = c.id) -- or rows with nothing to show would fill the page
+  ORDER BY c.id
+  LIMIT $2)
+ UNION ALL
+(SELECT i.id
+   FROM (SELECT *
+           FROM weir.packed_ids
+          WHERE block BETWEEN $1 / 256 AND (SELECT max(k.last_id) / 256 FROM weir.packs k WHERE ` + finishedPack + `)
+          ORDER BY block
+         OFFSET 0) b,
+        unnest(b.steps) WITH ORDINALITY s (step, place),
+        LATERAL (SELECT b.block * 256 + place - 1) i (id)
+  WHERE i.id > $1
+    AND EXISTS (SELECT FROM weir.packs k
+                 WHERE k.leader = i.id - step AND ` + finishedPack + ` AND i.id - k.id = ANY (k.id_steps)
+                OFFSET 0)
+  LIMIT $2)
+ ORDER BY 1
  LIMIT $2`
 
 // RemovableIDs returns up to limit of the items that Remove would remove, oldest first, from the one after the item

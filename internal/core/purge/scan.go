@@ -13,18 +13,28 @@ import (
 // none. Its ids are limited too, since removed rows have to be read for as long as an old snapshot keeps them.
 const agedPageSQL = `
 WITH first AS MATERIALIZED (
-    SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT 1
+    SELECT least((SELECT id FROM weir.outbox WHERE id > $1 ORDER BY id LIMIT 1),
+                 (SELECT id FROM weir.packs WHERE id > $1 ORDER BY id LIMIT 1)) AS id
 )
 SELECT coalesce((SELECT id FROM first), 0), coalesce(max(id), 0), count(*)
-  FROM (SELECT id, inserted_at
-          FROM weir.outbox
-         WHERE id >= (SELECT id FROM first) AND id < (SELECT id + 10 * $2::bigint FROM first)
+  FROM ((SELECT id, inserted_at
+           FROM weir.outbox
+          WHERE id >= (SELECT id FROM first) AND id < (SELECT id + 10 * $2::bigint FROM first)
+          ORDER BY id
+          LIMIT $2)
+         UNION ALL
+        (SELECT id, inserted_from
+           FROM weir.packs
+          WHERE id >= (SELECT id FROM first) AND id < (SELECT id + 10 * $2::bigint FROM first)
+          ORDER BY id
+          LIMIT $2)
          ORDER BY id
          LIMIT $2) page
  WHERE inserted_at NOT BETWEEN statement_timestamp() - $3 * interval '1 second' AND statement_timestamp() + interval '1 hour'`
 
 // AgedPage looks at up to n items behind the id after. It returns the first one's id, the last id of those that were
-// enqueued over age ago, and how many of those there are. An id is 0 if there is no such item.
+// enqueued over age ago, and how many of those there are. An id is 0 if there is no such item. A pack counts as its
+// first item.
 func (s Store) AgedPage(ctx context.Context, age time.Duration, after int64, n int) (first, last int64, aged int, err error) {
 	err = fetch.Rows(ctx, s.DB, "find old items", agedPageSQL, after, n, age.Seconds()).One(&first, &last, &aged)
 	return first, last, aged, err

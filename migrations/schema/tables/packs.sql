@@ -50,3 +50,5 @@ CREATE INDEX packs_awaiting_idx ON weir.packs (accepted_until) WHERE unconfirmed
 CREATE INDEX packs_customer_idx ON weir.packs (hashtext(customer), inserted_until);
 
 CREATE INDEX packs_leader_idx ON weir.packs (leader);
+
+CREATE INDEX packs_window_idx ON weir.packs USING gin (weir.window_hours(ref_starts)) WHERE subject_kind = 'window';

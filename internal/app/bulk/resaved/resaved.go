@@ -74,7 +74,9 @@ func OtherVersions(ctx context.Context, tx pgx.Tx, items []outbox.Item) (map[int
 const sameAmountSQL = `
 SELECT g.n - 1
   FROM unnest($1::bigint[], $2::text[]::jsonb[]) WITH ORDINALITY g (id, payload, n)
- CROSS JOIN LATERAL (SELECT payload FROM weir.outbox WHERE id = g.id LIMIT 1) o
+  JOIN (SELECT id, payload FROM weir.outbox WHERE id = ANY ($1)
+         UNION ALL
+        SELECT id, payload FROM weir.packed_payloads($1)) o USING (id)
  WHERE CASE WHEN g.payload->>'value' ~ $3 AND o.payload->>'value' ~ $3
             THEN (g.payload->>'value')::numeric = (o.payload->>'value')::numeric AND g.payload - 'value' = o.payload - 'value' END`
 

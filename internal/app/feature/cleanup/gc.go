@@ -33,6 +33,7 @@ func gcCommand() *kit.Command {
 		Short: "Remove items that finished long ago",
 		Long: `Remove items that were confirmed or abandoned longer ago than --keep. If you don't reconcile, no
 item is ever confirmed: add --include-accepted to remove accepted items too. All other items stay.
+Items that a relay has packed go a pack at a time, once all of that pack's items may go.
 
 While an item exists, enqueueing it again changes nothing. After its removal, weir keeps only its
 identity. If it is enqueued again, it is quarantined with the reason "removed". Stripe
