@@ -73,16 +73,34 @@ func writer[T any](w io.Writer, format, header string, row func(T) []any) (func(
 		}, nil
 	case "csv":
 		_, err := fmt.Fprintln(w, header)
+		var line []byte
 		return func(v T) error {
-			var cells []string
+			line = line[:0]
 			for _, value := range row(v) {
-				cells = append(cells, quoted(cell(value)))
+				text, isText := value.(string)
+				if !isText || !isPlain(text) {
+					text = quoted(cell(value))
+				}
+				line = append(append(line, text...), ',')
 			}
-			_, err := fmt.Fprintln(w, strings.Join(cells, ","))
+			line[len(line)-1] = '\n'
+			_, err := w.Write(line)
 			return err
 		}, err
 	}
 	return nil, action.Inputf("format %q: must be csv or ndjson", format)
+}
+
+// isPlain reports whether a text is a word or an id, which cell and quoted would leave as it is. Most cells are.
+func isPlain(text string) bool {
+	for i, c := range []byte(text) {
+		switch {
+		case 'a' <= c && c <= 'z', '0' <= c && c <= '9', 'A' <= c && c <= 'Z', c == '_', c == '-' && i > 0:
+		default:
+			return false
+		}
+	}
+	return true
 }
 
 // quoted returns a cell as a CSV file has it. Unlike encoding/csv, it also quotes semicolons, at which spreadsheets

@@ -48,16 +48,20 @@ type entries struct {
 }
 
 // advance drops the first entry, if there is one, and fetches more if that was the last.
-func (c *entries) advance(ctx context.Context) (err error) {
+func (c *entries) advance(ctx context.Context) error {
 	if len(c.ahead) > 1 {
 		c.ahead = c.ahead[1:]
 		return nil
 	}
 	rows := fetch.Rows(ctx, c.tx, "read events", fmt.Sprintf("FETCH %d FROM %s", entriesAtOnce, c.name))
-	c.ahead, err = fetch.Fields(rows, func(e *entry) []any {
-		a := &e.account
-		return []any{&e.at, &e.book, &e.id, &a.lane, &a.mode, &a.customer, &a.meter, &e.feature, &e.kind, &e.fate, &e.attempted,
-			&e.tenant, &e.subjectKind, &e.reference, &e.identity, &e.value, &e.dimensions, &e.key, &e.source}
+	var e entry
+	a := &e.account
+	columns := []any{&e.at, &e.book, &e.id, &a.lane, &a.mode, &a.customer, &a.meter, &e.feature, &e.kind, (*string)(&e.fate),
+		&e.attempted, &e.tenant, &e.subjectKind, &e.reference, &e.identity, &e.value, &e.dimensions, &e.key, &e.source}
+	c.ahead = make([]entry, 0, entriesAtOnce)
+	err := rows.Each(columns, func() error {
+		c.ahead = append(c.ahead, e)
+		return nil
 	})
 	return fanout.Wrap(c.in.Label, err)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -141,7 +142,9 @@ func (i *Invoice) Outcome() string {
 func moment(t time.Time) string { return t.UTC().Format("2 Jan 2006 15:04") + " UTC" }
 
 // Name returns the item's id, after its database if there are several.
-func (i Item) Name() string { return strings.TrimPrefix(fmt.Sprint(i.Database, "/", i.ID), "/") }
+func (i Item) Name() string {
+	return strings.TrimPrefix(i.Database+"/"+strconv.FormatInt(i.ID, 10), "/")
+}
 
 // Period writes the bill's period, with times only where it doesn't begin or end at midnight.
 func (b *Bill) Period() string {

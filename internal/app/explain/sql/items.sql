@@ -19,8 +19,12 @@
 ), read AS (
     SELECT o.*,
            CASE WHEN o.subject_kind = 'window' AND o.payload ->> 'timestamp' COLLATE "C" LIKE '20__-__-__T__:__:__Z'
-                  OR o.payload ->> 'timestamp' COLLATE "C" ~ ('^(?:20[0-9][0-9]-(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
-                     || '|20(?:[02468][048]|[13579][26])-02-29)T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:[.][0-9]{1,12})?(?:Z|[-+](?:0[0-9]|1[0-5]):[0-5][0-9])$')
+                  OR octet_length(o.payload ->> 'timestamp') BETWEEN 20 AND 38
+                     AND (o.packed -- weir.pack has checked it
+                          OR o.payload ->> 'timestamp' COLLATE "C"
+                             ~ ('^(?:20[0-9][0-9]-(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)'
+                                || '|20(?:[02468][048]|[13579][26])-02-29)T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:[.][0-9]+)?'
+                                || '(?:Z|[-+](?:0[0-9]|1[0-5]):[0-5][0-9])$'))
                 THEN (o.payload ->> 'timestamp')::timestamptz
                 WHEN jsonb_typeof(o.payload -> 'timestamp') = 'number' AND o.payload ->> 'timestamp' COLLATE "C" ~ '^[0-9]{1,11}$'
                 THEN to_timestamp((o.payload ->> 'timestamp')::bigint) END AS at
