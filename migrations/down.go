@@ -16,7 +16,7 @@ import (
 // Down reverts the newest migration of the database at url. The data of its tables is lost.
 //
 // It reverts one that is newer than release 0.11.0 only while no relay runs, or else returns [ErrRelaysRun], and only if
-// no item that has gone to Stripe's stream may be sent again. It reverts none while there are packed items.
+// no item that has gone to Stripe's stream may be sent again. It first unpacks all packed items.
 func Down(ctx context.Context, url string) error {
 	return with(ctx, url, Options{}.withDefaults(), func(s session) error {
 		if ever, err := migrated(ctx, s); !ever {
@@ -28,7 +28,7 @@ func Down(ctx context.Context, url string) error {
 		if err := refuseStreamed(ctx, s); err != nil {
 			return err
 		}
-		if err := refusePacked(ctx, s); err != nil {
+		if err := unpackAll(ctx, s); err != nil {
 			return err
 		}
 		var known string
@@ -73,19 +73,31 @@ func refuseStreamed(ctx context.Context, db Queryer) error {
 		"that weir queue lists, stop the relays, and try again", items, first)
 }
 
-// refusePacked returns an error while there are packed items, which no earlier release knows. Each step of a rollback
-// asks, since those before the one that drops weir.packs would delete other data, and let in earlier relays.
-func refusePacked(ctx context.Context, db Queryer) error {
-	const step = "look for packed items"
+// unpackSQL unpacks the first few packs behind an id. It returns the last one's id, or 0 if there were none.
+const unpackSQL = `
+WITH next AS MATERIALIZED (SELECT id FROM weir.packs WHERE id > $1 ORDER BY id LIMIT 10)
+SELECT coalesce((SELECT max(id) FROM next), 0),
+       weir.unpack(ARRAY(SELECT identity FROM weir.packed_items WHERE pack = ANY (ARRAY(TABLE next))))`
+
+// unpackAll puts packed items back, since no earlier release knows them. The first step of a rollback does that: the steps
+// before the one that drops weir.packs let in earlier relays.
+func unpackAll(ctx context.Context, db Queryer) error {
+	const step = "unpack items"
 	if packs, err := fetch.Value[bool](ctx, db, step, `SELECT to_regclass('weir.packs') IS NOT NULL`); !packs || err != nil {
 		return err
 	}
-	items, err := fetch.Value[int64](ctx, db, step, `SELECT coalesce(sum(items), 0) FROM weir.packs`)
-	if items == 0 || err != nil {
+	for after, more := int64(0), true; more; more = after > 0 {
+		if err := fetch.Rows(ctx, db, step, unpackSQL, after).One(&after, new(int64)); err != nil {
+			return err
+		}
+	}
+	left, err := fetch.Values[int64](ctx, db, step, `SELECT id FROM weir.packed_items LIMIT 1`)
+	if len(left) == 0 || err != nil {
 		return err
 	}
-	return fmt.Errorf("relays have packed finished items (%d), which release 0.12.0 can't read, so going back would lose "+
-		"them and could bill them again: stay with this release", items)
+	return fmt.Errorf("item %d can't be unpacked for an earlier release, since a later item has its identity: abandon "+
+		"the items that were quarantined as repeated, delete their rows from weir.outbox and weir.deliveries in one "+
+		"statement, and try again", left[0])
 }
 
 var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]+);`)

@@ -337,8 +337,8 @@ func migrateDownCommand() *kit.Command {
 		Long: `Undo the latest migration, and delete the data in its tables. Unsent items in those tables are
 never sent.
 
-To roll back to release 0.11.0, repeat it until the schema has version 118. Above that, it refuses
-while a relay runs, or an item that has gone to Stripe's stream isn't settled.
+Repeat it until the schema has version 130 for release 0.12.0, or 118 for 0.11.0. It refuses while
+a relay runs, or an item that has gone to Stripe's stream isn't settled. It unpacks packed items.
 
 The preview shows the migration and prints a token. --yes --token undoes exactly that one. To
 remove all of weir, use weir migrate remove.`,

@@ -3,7 +3,6 @@ package retention
 import (
 	"math"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -108,14 +107,14 @@ func TestGCRemovesWhatItLists(t *testing.T) {
 	wantText(t, db, `SELECT count(*)::text FROM weir.items`, "0")
 }
 
-// The release before packs has no place for packed items.
+// The release before packs gets its items back as they were.
 func TestDowngradeKeepsPackedItems(t *testing.T) {
 	db, _ := packedHistory(t)
-	err := migrations.Down(t.Context(), db.URL())
-	if err == nil || !strings.Contains(err.Error(), "packed finished items (600)") {
-		t.Errorf("got %v", err)
+	before := text(t, db, allItemsSQL)
+	for text(t, db, `SELECT (to_regclass('weir.packs') IS NOT NULL)::text`) == "true" {
+		if err := migrations.Down(t.Context(), db.URL()); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if d, err := migrations.Compare(t.Context(), db.Pool()); err != nil || len(d.Missing) > 0 {
-		t.Errorf("the schema lacks %v: %v", d.Missing, err)
-	}
+	wantText(t, db, allItemsSQL, before)
 }
