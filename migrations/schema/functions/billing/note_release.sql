@@ -6,8 +6,11 @@ CREATE OR REPLACE FUNCTION weir.note_release()
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 BEGIN
+    IF TG_TABLE_SCHEMA <> 'weir' THEN
+        RAISE EXCEPTION 'weir.note_release() belongs to weir''s tables alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
     INSERT INTO weir.releases (whose)
-    SELECT coalesce(j ->> 'tenant_key', j #>> '{usage,tenant_key}', '') FROM to_jsonb(OLD) j WHERE TG_TABLE_SCHEMA = 'weir'
+    SELECT coalesce(j ->> 'tenant_key', j #>> '{usage,tenant_key}', '') FROM to_jsonb(OLD) j
         ON CONFLICT DO NOTHING;
     RETURN NULL;
 END

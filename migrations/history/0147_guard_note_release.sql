@@ -1,0 +1,39 @@
+-- +goose Up
+
+-- +goose StatementBegin
+-- Records that the usage of a row no longer waits.
+CREATE OR REPLACE FUNCTION weir.note_release()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF TG_TABLE_SCHEMA <> 'weir' THEN
+        RAISE EXCEPTION 'weir.note_release() belongs to weir''s tables alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    INSERT INTO weir.releases (whose)
+    SELECT coalesce(j ->> 'tenant_key', j #>> '{usage,tenant_key}', '') FROM to_jsonb(OLD) j
+        ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END
+$function$;
+-- +goose StatementEnd
+
+-- +goose Down
+
+-- +goose StatementBegin
+CREATE OR REPLACE FUNCTION weir.note_release()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    INSERT INTO weir.releases (whose)
+    SELECT coalesce(j ->> 'tenant_key', j #>> '{usage,tenant_key}', '') FROM to_jsonb(OLD) j WHERE TG_TABLE_SCHEMA = 'weir'
+        ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END
+$function$;
+-- +goose StatementEnd
