@@ -23,7 +23,7 @@ func (u *Upkeep) Awaited(ctx context.Context) (bool, error) {
 }
 
 func (u *Upkeep) review(ctx context.Context, few int) error {
-	_, err := u.step(ctx, `SELECT weir.review_rows($1)::text FROM weir.note_changed_rows()`, few)
+	_, err := u.step(ctx, `SELECT weir.review_rows($1)::text`, few)
 	for more := "true"; err == nil && more == "true"; {
 		more, err = u.step(ctx, `SELECT weir.measure_changes(2000)::text`)
 	}

@@ -146,7 +146,7 @@ func (a *app) upkeepAndCompare(conn *pgx.Conn) {
 		a.must(err)
 		return result
 	}
-	call(`SELECT weir.review_rows(0)::text FROM weir.note_changed_rows()`)
+	call(`SELECT weir.review_rows(0)::text`)
 	call(`SELECT weir.measure_changes(2000)::text`)
 	pass := call(`SELECT weir.begin_comparison(source, meter, began_at)::text
 		FROM weir.followed_meters LEFT JOIN weir.comparisons USING (source, meter)`)

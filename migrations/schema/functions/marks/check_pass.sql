@@ -37,6 +37,13 @@ BEGIN
         SELECT name, CASE TG_TABLE_NAME WHEN 'cursors' THEN 'weir_xact' ELSE 'weir_' || substr(name, 14) END
          WHERE TG_OP = 'INSERT' AND name <> 'source_usage';
         PERFORM weir.note_tables(name);
+        -- A cursor goes by this server's transaction ids, which a table of Citus doesn't have. Each has this trigger.
+        behind := ARRAY(SELECT tgrelid FROM weir.views JOIN pg_trigger ON tgrelid = ANY (tables)
+                         WHERE view = name AND tgfoid = to_regproc('pg_catalog.citus_truncate_trigger'));
+        IF behind <> '{}' THEN
+            RAISE EXCEPTION 'weir can''t follow %, which Citus manages: its rows are on other servers', behind[1]
+                USING ERRCODE = 'feature_not_supported', HINT = 'Call the functions of schema weir_citus where you write the rows: see docs/operate/several-servers.md#citus.';
+        END IF;
         RETURN NULL;
     END IF;
     problem := (weir.hindrance(name, OLD.snapshot)).problem;

@@ -13,10 +13,7 @@ BEGIN
     IF counted IS NULL THEN
         RAISE EXCEPTION 'weir.detach_usage: no table is attached as %', source USING ERRCODE = 'undefined_object';
     ELSIF NOT lose_uncounted THEN
-        EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE xact >= $1) OR EXISTS (SELECT FROM weir.%I WHERE xact = ANY ($2))',
-                       'source_' || source, 'source_' || source)
-           INTO uncounted
-          USING pg_snapshot_xmax(counted)::text::xid8, ARRAY(SELECT id::text::xid8 FROM pg_snapshot_xip(counted) id);
+        EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE %s)', 'source_' || source, weir.uncounted('xact', counted)) INTO uncounted;
         IF uncounted THEN
             RAISE EXCEPTION 'weir.source_%: some rows aren''t counted yet', source
                 USING ERRCODE = 'object_in_use', HINT = 'Relays with usage.meters count them. weir usage status says whether they do.';

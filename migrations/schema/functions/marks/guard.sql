@@ -12,8 +12,6 @@ DECLARE
     problem text := (SELECT h.problem FROM weir.hindrance(view, weir.counted(view)) h WHERE guard_helps IS NOT TRUE);
     t       record;
     holds   text;
-    called  name;
-    part    text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM weir.tables_behind(view, known.mark)) THEN
         RAISE EXCEPTION 'weir.guard: weir.% is not the view of an attached table or a subscription', view
@@ -24,31 +22,27 @@ BEGIN
     final := nullif(coalesce(final, weir.final_of(view)), '');
     PERFORM weir.unguard(view);
     FOR t IN SELECT * FROM weir.tables_behind(view, known.mark) LOOP
-        IF t.top AND final IS NOT NULL THEN
-            -- An index takes only a condition that depends on nothing but the row. A view writes it with the row's name.
-            EXECUTE format('CREATE TEMP TABLE weir_row (LIKE %s); CREATE INDEX ON pg_temp.weir_row (%I) WHERE (%3$s);
-                            CREATE TEMP VIEW weir_final AS SELECT FROM pg_temp.weir_row, (SELECT) other WHERE (%3$s) IS TRUE', t.id, known.mark, final);
-            holds := substring(pg_get_viewdef('pg_temp.weir_final'::text::regclass) FROM '\sWHERE (.*);$');
-            DROP TABLE pg_temp.weir_row CASCADE;
-        END IF;
         PERFORM weir.watch_table(view, known.mark, t.id);
-        FOREACH part SLICE 1 IN ARRAY ARRAY[
-            ['begun', 'BEFORE INSERT', format('FOR EACH ROW WHEN (NEW.%I = CASE WHEN %s THEN ''1'' ELSE pg_current_xact_id() END)', known.mark, replace(holds, 'weir_row.', 'NEW.'))],
-            ['final', 'BEFORE UPDATE', format('FOR EACH ROW WHEN (%2$s AND (OLD.%1$I = ''1'' OR OLD.%1$I = ''0'' AND NOT %3$s) OR OLD.%1$I > ''1'' AND NEW.%1$I = ''1'')',
-                                              known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.'))]] LOOP
-            CONTINUE WHEN final IS NULL OR NOT t.top;
-            called := format('weir_%s_%s', part[1], left(md5(view || t.id::oid), 8));
-            EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.mark_final(%L, %L)',
-                           called, part[2], t.id, part[3], view, known.mark);
-        END LOOP;
+        CONTINUE WHEN final IS NULL;
         -- Postgres clones row triggers to a new partition, if its creator may execute their function.
         EXECUTE (SELECT coalesce(min(format('GRANT EXECUTE ON FUNCTION weir.mark_final TO %s', relowner::regrole)), '')
-                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND final IS NOT NULL AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
-        IF t.top AND final IS NOT NULL THEN -- rows that were written without the trigger: some can still wait, and some are final
-            EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE;
-                            UPDATE %1$s SET %2$I = pg_current_xact_id() WHERE %2$I = ''1'' AND (%4$s); ALTER TABLE %1$s ENABLE TRIGGER %5$I',
-                           t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
-        END IF;
+                   FROM pg_class WHERE oid = t.id AND relkind = 'p' AND NOT has_function_privilege(relowner, 'weir.mark_final()', 'EXECUTE'));
+        CONTINUE WHEN NOT t.top;
+        -- An index takes only a condition that depends on nothing but the row. A view writes it with the row's name.
+        EXECUTE format('CREATE TEMP TABLE weir_row (LIKE %s); CREATE INDEX ON pg_temp.weir_row (%I) WHERE (%3$s);
+                        CREATE TEMP VIEW weir_final AS SELECT FROM pg_temp.weir_row, (SELECT) other WHERE (%3$s) IS TRUE', t.id, known.mark, final);
+        holds := substring(pg_get_viewdef('pg_temp.weir_final'::text::regclass) FROM '\sWHERE (.*);$');
+        DROP TABLE pg_temp.weir_row CASCADE;
+        EXECUTE format($sql$
+            CREATE TRIGGER weir_begun_%1$s BEFORE INSERT ON %2$s FOR EACH ROW
+              WHEN (NEW.%3$I = CASE WHEN %4$s THEN '1' ELSE pg_current_xact_id() END) EXECUTE FUNCTION weir.mark_final(%6$L, %3$L);
+            CREATE TRIGGER weir_final_%1$s BEFORE UPDATE ON %2$s FOR EACH ROW
+              WHEN (%4$s AND (OLD.%3$I = '1' OR OLD.%3$I = '0' AND NOT %5$s) OR OLD.%3$I > '1' AND NEW.%3$I = '1') EXECUTE FUNCTION weir.mark_final(%6$L, %3$L)$sql$,
+            left(md5(view || t.id::oid), 8), t.id, known.mark, replace(holds, 'weir_row.', 'NEW.'), replace(holds, 'weir_row.', 'OLD.'), view);
+        -- Of the rows that were written without the trigger, some can still wait, and some are final.
+        EXECUTE format('ALTER TABLE %1$s DISABLE TRIGGER %5$I; UPDATE %1$s SET %2$I = ''1'' WHERE %3$s AND (%4$s) IS NOT TRUE;
+                        UPDATE %1$s SET %2$I = pg_current_xact_id() WHERE %2$I = ''1'' AND (%4$s); ALTER TABLE %1$s ENABLE TRIGGER %5$I',
+                       t.id, known.mark, weir.uncounted(known.mark, weir.counted(view)), final, 'weir_final_' || left(md5(view || t.id::oid), 8));
     END LOOP;
     UPDATE weir.views v SET guarded = true, final = guard.final, names = '{}' WHERE v.view = guard.view;
     PERFORM weir.note_tables(view);

@@ -4,21 +4,13 @@ CREATE OR REPLACE FUNCTION weir.watch_table(view text, mark name, relation regcl
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-DECLARE
-    called name;
-    part   text[];
-BEGIN
-    FOREACH part SLICE 1 IN ARRAY ARRAY[
-        ['copied', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows'],
-        ['changed', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows'],
-        ['deleted', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows'],
-        ['emptied', 'BEFORE TRUNCATE', '']] LOOP
-        -- The names differ between tables, so that one can become a partition of another.
-        called := format('weir_%s_%s', part[1], left(md5(view || relation::oid), 8));
-        EXECUTE format('CREATE TRIGGER %I %s ON %s %s EXECUTE FUNCTION weir.note_escape(%L, %L)',
-                       called, part[2], relation, part[3], view, mark);
-        -- Also with session_replication_role = replica.
-        EXECUTE format('ALTER TABLE %s ENABLE ALWAYS TRIGGER %I', relation, called);
-    END LOOP;
+BEGIN -- The names differ between tables, so that one can become a partition of another.
+    EXECUTE (SELECT string_agg(format('CREATE TRIGGER %1$I %2$s ON %3$s %4$s EXECUTE FUNCTION weir.note_escape(%5$L, %6$L);
+                                       ALTER TABLE %3$s ENABLE ALWAYS TRIGGER %1$I', -- also with session_replication_role = replica
+                                      format('weir_%s_%s', job, left(md5(view || relation::oid), 8)), event, relation, rest, view, mark), ';')
+               FROM (VALUES ('copied', 'AFTER INSERT', 'REFERENCING NEW TABLE new_rows'),
+                            ('changed', 'AFTER UPDATE', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows'),
+                            ('deleted', 'AFTER DELETE', 'REFERENCING OLD TABLE old_rows'),
+                            ('emptied', 'BEFORE TRUNCATE', '')) t (job, event, rest));
 END
 $function$;

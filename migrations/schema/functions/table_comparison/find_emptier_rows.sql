@@ -15,7 +15,6 @@ CREATE OR REPLACE FUNCTION weir.find_emptier_rows(m weir.followed_meters, c weir
 AS $function$
 DECLARE
     least_rise   constant float8 := 0.08;
-    looked_up    boolean := weir.has_lookup(m.mapping ->> 'value');
     a_day_ago    timestamptz := c.began_at - interval '26 hours';
     n            record;
     before_share float8;
@@ -26,7 +25,7 @@ DECLARE
     has_lasted   boolean;
 BEGIN
     WITH rows AS MATERIALIZED (
-        SELECT * FROM weir.rows_with_quantities(m, c, looked_up)
+        SELECT * FROM weir.rows_with_quantities(m, c)
     ), usual AS (
         SELECT bit_or(filled) AS filled, bit_or(number_keys) AS number_keys FROM rows WHERE NOT empty
     ), turn AS (
@@ -75,7 +74,7 @@ BEGIN
     END IF;
 
     PERFORM
-       FROM weir.rows_with_quantities(m, c, looked_up) r
+       FROM weir.rows_with_quantities(m, c) r
        JOIN (SELECT DISTINCT meter, key
                FROM weir.usage
               WHERE at >= n.since AND meter IN (SELECT meter FROM weir.followed_meters WHERE source = m.source AND meter <> m.meter)

@@ -11,19 +11,18 @@ CREATE OR REPLACE FUNCTION weir.find_stopped(m weir.followed_meters, c weir.comp
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    looked_up boolean := weir.has_lookup(m.mapping ->> 'value');
-    delay     interval; -- how long a row may take to get its quantity
-    n         record;
-    usual     float8;   -- the share of empty rows before the run
-    stopped   boolean;
-    lasts     boolean;
+    delay   interval; -- how long a row may take to get its quantity
+    n       record;
+    usual   float8;   -- the share of empty rows before the run
+    stopped boolean;
+    lasts   boolean;
 BEGIN
     SELECT coalesce(avg(inserted_at - at), '0') INTO delay
       FROM (SELECT * FROM weir.usage WHERE meter = m.meter AND inserted_at - at BETWEEN '0' AND '1 hour' LIMIT 1000) sample;
 
     WITH counted AS (
         SELECT *
-          FROM weir.rows_with_quantities(m, c, looked_up)
+          FROM weir.rows_with_quantities(m, c)
          WHERE NOT empty OR at <= c.began_at - 2 * delay AND (at < m.remapped_at) IS NOT TRUE
     ), placed AS ( -- the run is the empty rows after the last filled one
         SELECT *, at > (SELECT coalesce(max(at), '-infinity') FROM counted WHERE NOT empty) AS in_run,

@@ -19,7 +19,6 @@ DECLARE
     meant        jsonb := nullif(c.result -> 'meant', 'null');
     meant_share  float8 := meant ->> 'share';
     empty_share  float8 := c.result ->> 'empty_share';
-    looked_up    boolean := weir.has_lookup(m.mapping ->> 'value');
     n            record;
     recent_share float8 := 0;
     stopped      jsonb;
@@ -27,7 +26,7 @@ DECLARE
 BEGIN
     IF EXISTS (SELECT FROM weir.compared_rows WHERE pass = c.pass AND inside AND coalesce(value, 0) = 0) THEN
         WITH rows AS MATERIALIZED (
-            SELECT at, empty FROM weir.rows_with_quantities(m, c, looked_up)
+            SELECT at, empty FROM weir.rows_with_quantities(m, c)
         )
         SELECT count(*) FILTER (WHERE in_last_day) AS day, avg(empty::int) FILTER (WHERE in_last_day) AS day_share,
                avg(empty::int) AS share, count(*) FILTER (WHERE empty) AS empty,

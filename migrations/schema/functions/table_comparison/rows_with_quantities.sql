@@ -2,14 +2,14 @@
 --
 -- A row is empty if it is inside the filter, its own columns give it NULL or 0, and it was never billed. A row that only
 -- lacks its price isn't: weir.find_unpriced reports that.
-CREATE OR REPLACE FUNCTION weir.rows_with_quantities(m weir.followed_meters, c weir.comparisons, looked_up boolean)
+CREATE OR REPLACE FUNCTION weir.rows_with_quantities(m weir.followed_meters, c weir.comparisons)
  RETURNS TABLE(key text, at timestamp with time zone, value numeric, filled bigint, number_keys bigint, empty boolean)
  LANGUAGE sql
  STABLE
 AS $function$
 SELECT r.key, r.at, r.value, r.filled, r.number_keys,
        coalesce(r.value, 0) = 0 AND d.key IS NULL AND refunded.key IS NULL
-       AND (NOT looked_up OR inputs ~ '[nz]' AND inputs NOT IN ( -- an input of its own is NULL or 0
+       AND (NOT weir.has_lookup(m.mapping ->> 'value') OR inputs ~ '[nz]' AND inputs NOT IN ( -- an input of its own is NULL or 0
            SELECT DISTINCT inputs FROM weir.compared_rows WHERE pass = c.pass AND value <> 0))
   FROM weir.compared_rows r
   LEFT JOIN weir.row_differences d USING (pass, key, at)

@@ -2,7 +2,7 @@
 -- change returns to_measure, which a relay gives to weir.measure_change: a refund must go by what the row has cost, and
 -- a trigger can't read that without conflicts. If both are NULL, the change bills nothing.
 --
--- predates says that the row is older than its meter's settings, and drifting that the meter is in weir.drifting_meters.
+-- predates says that the row is older than its meter's settings, and drifting that those have changed or have a lookup.
 CREATE OR REPLACE FUNCTION weir.change_of_sum(old weir.reading, new weir.reading, earlier_old weir.reading, earlier_new weir.reading, predates boolean, drifting boolean, moment timestamp with time zone, handling text, late_before timestamp with time zone, OUT to_bill weir.reading[], OUT to_measure weir.waiting_usage)
  RETURNS record
  LANGUAGE plpgsql

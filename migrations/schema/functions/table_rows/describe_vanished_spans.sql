@@ -2,37 +2,29 @@
 -- weir can only end it now. The sentence has the statement that ends it earlier.
 CREATE OR REPLACE FUNCTION weir.describe_vanished_spans(m weir.followed_meters, present text[])
  RETURNS SETOF text
- LANGUAGE plpgsql
+ LANGUAGE sql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET "TimeZone" TO 'UTC'
  SET "DateStyle" TO 'ISO'
  SET standard_conforming_strings TO 'on'
 AS $function$
-DECLARE
-    most constant int := 20;
-    gone record;
-    told int := 0;
-BEGIN
-    FOR gone IN
-        SELECT s.key, piece.key AS piece, piece.tenant_key, piece.value, piece.dimensions, count(*) OVER () AS rows,
-               date_trunc('second', greatest(s.seen_at, piece.at) + interval '1 second') AS last_seen
-          FROM weir.spans s, weir.stored_reading(pieces -> -1) piece
-         WHERE s.meter = m.meter AND starts_with(s.key, m.source || ':') AND piece.at < now() AND piece.until > now()
-           AND NOT EXISTS (SELECT FROM unnest(present) k WHERE k = s.key)
-         ORDER BY piece.value DESC, s.key
-    LOOP
-        IF told = most THEN
-            RETURN NEXT format('%s more running rows of %s have vanished, and are billed until now. This lists the ends of all: '
-                               'SELECT * FROM weir.usage WHERE xact = %L AND meter = %L AND value = 0;',
-                               gone.rows - most, m.mapping ->> 'table', pg_current_xact_id(), m.meter);
-            RETURN;
-        END IF;
-        told := told + 1;
-        RETURN NEXT format('The running row %s of tenant %s has vanished from %s unseen, so its size of %s is billed to %s until '
-                           'now. weir last saw it at %s. To refund the time after its real end, put that end into: '
-                           'INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES (%L, %L, 0, %L, %L, %L);',
-                           gone.key, gone.tenant_key, m.mapping ->> 'table', trim_scale(gone.value), m.meter, gone.last_seen,
-                           gone.tenant_key, m.meter, gone.last_seen, gone.dimensions, gone.piece);
-    END LOOP;
-END
+WITH gone AS (
+    SELECT s.key, piece.key AS piece_key, piece.tenant_key, piece.value, piece.dimensions,
+           date_trunc('second', greatest(s.seen_at, piece.at) + interval '1 second') AS last_seen,
+           row_number() OVER (ORDER BY piece.value DESC, s.key) AS place
+      FROM weir.spans s, weir.stored_reading(pieces -> -1) piece
+     WHERE s.meter = m.meter AND starts_with(s.key, m.source || ':') AND piece.at < now() AND piece.until > now()
+       AND NOT EXISTS (SELECT FROM unnest(present) k WHERE k = s.key)
+)
+(SELECT format('The running row %s of tenant %s has vanished from %s unseen, so its size of %s is billed to %s until '
+               'now. weir last saw it at %s. To refund the time after its real end, put that end into: '
+               'INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES (%L, %L, 0, %L, %L, %L);',
+               key, tenant_key, m.mapping ->> 'table', trim_scale(value), m.meter, last_seen,
+               tenant_key, m.meter, last_seen, dimensions, piece_key)
+   FROM gone WHERE place <= 20 ORDER BY place)
+ UNION ALL
+SELECT format('%s more running rows of %s have vanished, and are billed until now. This lists the ends of all: '
+              'SELECT * FROM weir.usage WHERE xact = %L AND meter = %L AND value = 0;',
+              count(*), m.mapping ->> 'table', pg_current_xact_id(), m.meter)
+  FROM gone WHERE place > 20 HAVING count(*) > 0
 $function$;

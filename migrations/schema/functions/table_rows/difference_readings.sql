@@ -4,9 +4,8 @@ CREATE OR REPLACE FUNCTION weir.difference_readings(m weir.followed_meters, key 
  LANGUAGE sql
  STABLE ROWS 1
 AS $function$
-SELECT jsonb_populate_record(NULL::weir.reading, jsonb_build_object(
-           'meter', m.meter, 'kind', m.mapping -> 'kind', 'key', key, 'at', at, 'tenant_key', tenant_key, 'dimensions', dimensions,
-           'value', CASE m.mapping ->> 'kind' WHEN 'count' THEN sign(amount) ELSE trim_scale(round(amount, 20)) END))
+SELECT weir.new_reading(m.meter, m.mapping ->> 'kind', key, tenant_key, at, dimensions,
+                        CASE m.mapping ->> 'kind' WHEN 'count' THEN sign(amount) ELSE trim_scale(round(amount, 20)) END)
   FROM generate_series(1, CASE m.mapping ->> 'kind' WHEN 'count' THEN abs(amount) ELSE 1 END)
  WHERE amount <> 0
 $function$;

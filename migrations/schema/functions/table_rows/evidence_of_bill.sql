@@ -20,29 +20,17 @@ DECLARE
     shared_at_birth boolean; -- the settings that billed the row have noted a share for all of its usage
 BEGIN
     usage_is_shared := (predates OR old.at < m.remapped_at) AND (has_whole_share OR coalesce(original.at, old.at) >= m.shared_from);
-    -- Without a primary key, rows of the same time have one key, so the shares may be those of several.
-    IF usage_is_shared AND expired IS NOT TRUE AND (weir.has_primary_key(m) OR shared = original.value) THEN
-        RETURN 'shares';
-    END IF;
-
-    IF predates THEN
-        new_unit := nullif(original.value, 0) / nullif(old.value, 0) NOT BETWEEN 0.02 AND 50;
-        even_older := original.at < (m.earlier ->> 'remapped_at')::timestamptz;
-        IF original.at IS NULL OR NOT weir.measurable(original, lenient => true) THEN
-            RETURN 'none';
-        ELSIF expired OR usage_is_shared OR even_older OR new_unit THEN
-            RETURN 'none';
-        END IF;
-    END IF;
-
+    new_unit := nullif(original.value, 0) / nullif(old.value, 0) NOT BETWEEN 0.02 AND 50;
+    even_older := original.at < (m.earlier ->> 'remapped_at')::timestamptz;
     shared_at_birth := price_varies AND (old.at >= billed_by.mapped_from OR billed_by.mapped_from = billed_by.began);
-    IF shared_at_birth AND NOT expired THEN
-        RETURN 'shares';
-    ELSIF expired OR price_varies THEN
-        RETURN 'amount';
-    ELSIF NOT predates AND weir.has_lookup(m.mapping ->> 'tenant') THEN
-        RETURN 'amount';
-    END IF;
-    RETURN 'reading';
+    RETURN CASE
+        -- Without a primary key, rows of the same time have one key, so the shares may be those of several.
+        WHEN usage_is_shared AND expired IS NOT TRUE AND (weir.has_primary_key(m) OR shared = original.value) THEN 'shares'
+        WHEN predates AND (original.at IS NULL OR NOT weir.measurable(original, lenient => true)) THEN 'none'
+        WHEN predates AND (expired OR usage_is_shared OR even_older OR new_unit) THEN 'none'
+        WHEN shared_at_birth AND NOT expired THEN 'shares'
+        WHEN expired OR price_varies THEN 'amount'
+        WHEN NOT predates AND weir.has_lookup(m.mapping ->> 'tenant') THEN 'amount'
+        ELSE 'reading' END;
 END
 $function$;

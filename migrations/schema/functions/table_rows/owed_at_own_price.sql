@@ -4,20 +4,11 @@
 -- 100 tokens were billed 200, and cost 300 today. With 50 tokens, 100 are owed. With 110, it is 200 + 30.
 CREATE OR REPLACE FUNCTION weir.owed_at_own_price(billed numeric, old_value numeric, new_value numeric)
  RETURNS numeric
- LANGUAGE plpgsql
+ LANGUAGE sql
  IMMUTABLE
 AS $function$
-BEGIN
-    IF old_value IS NOT DISTINCT FROM new_value OR coalesce(old_value, 0) = new_value THEN -- the row only moves
-        RETURN billed;
-    END IF;
-    old_value := coalesce(old_value, 0);
-    new_value := coalesce(new_value, 0);
-    IF old_value * new_value <= 0 THEN -- there is no proportion to go by
-        RETURN new_value;
-    ELSIF new_value / old_value > 1 THEN
-        RETURN billed + new_value - old_value;
-    END IF;
-    RETURN trunc(billed * new_value / old_value, greatest(min_scale(billed), min_scale(new_value)));
-END
+SELECT CASE WHEN old_value IS NOT DISTINCT FROM new_value OR coalesce(old_value, 0) = new_value THEN billed -- the row only moves
+            WHEN coalesce(old_value * new_value, 0) <= 0 THEN coalesce(new_value, 0) -- there is no proportion to go by
+            WHEN new_value / old_value > 1 THEN billed + new_value - old_value
+            ELSE trunc(billed * new_value / old_value, greatest(min_scale(billed), min_scale(new_value))) END
 $function$;

@@ -5,7 +5,7 @@ CREATE OR REPLACE FUNCTION weir.record_changed_events(source text, olds weir.rea
 AS $function$
 DECLARE
     late_before timestamptz := weir.late_changes_before(moment, cardinality(news));
-    drifting    text[] := weir.drifting_meters(source);
+    drifting    text[]; -- the meters by which an unchanged row may read otherwise than it was billed
     remapped_at jsonb; -- for each meter, when its settings last changed
     redated_at  jsonb; -- a row that gets its first time may have been billed under another, if that time is before this
     predates    boolean;
@@ -20,8 +20,9 @@ DECLARE
 BEGIN
     SELECT jsonb_object_agg(m.meter, m.remapped_at),
            jsonb_object_agg(m.meter, CASE WHEN m.mapping -> 'at' <> m.earlier #> '{mapping,at}' THEN 'infinity'
-                                          ELSE m.earlier ->> 'remapped_at' END)
-      INTO remapped_at, redated_at
+                                          ELSE m.earlier ->> 'remapped_at' END),
+           coalesce(array_agg(m.meter) FILTER (WHERE m.remapped_at IS NOT NULL OR weir.varies(m.mapping)), '{}')
+      INTO remapped_at, redated_at, drifting
       FROM weir.followed_meters m WHERE m.source = record_changed_events.source;
 
     FOR i IN 1..cardinality(news) LOOP

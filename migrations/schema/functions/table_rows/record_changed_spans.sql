@@ -5,7 +5,9 @@ CREATE OR REPLACE FUNCTION weir.record_changed_spans(source text, olds weir.read
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    drifting       text[] := weir.drifting_meters(source);
+    -- By these meters, an unchanged row may read otherwise than it was billed. weir.catch_up sees to the unread ones.
+    drifting       text[] := ARRAY(SELECT meter FROM weir.followed_meters m WHERE m.source = record_changed_spans.source
+                                      AND (remapped_at IS NOT NULL OR weir.varies(mapping) AND unread IS NULL));
     old            weir.reading;
     new            weir.reading;
     left_earlier   boolean; -- the row has left the filter of the earlier settings

@@ -19,13 +19,20 @@ CREATE OR REPLACE FUNCTION weir.record_changes(source text, olds weir.reading[],
 AS $function$
 DECLARE
     kind text := (olds[1]).kind; -- the meters of a table are all spans, all counters or all events
+    old  weir.reading;
 BEGIN
     IF olds IS NULL THEN
         PERFORM weir.record_new_rows(source, coalesce(news, '{}'), moment, handling);
     ELSIF news IS NULL THEN
-        IF kind = 'span' THEN -- deleting an event or a counter refunds nothing
-            PERFORM weir.record_deleted_spans(olds, moment);
-        ELSIF handling <> 'moving' THEN
+        IF kind = 'span' THEN -- each ends now, also where it waits
+            FOREACH old IN ARRAY olds LOOP
+                PERFORM weir.record_span(old, moment, 'deleted');
+                CONTINUE WHEN (old.until > moment) IS NOT TRUE;
+                UPDATE weir.waiting_usage SET usage = usage || jsonb_build_object('until', moment)
+                 WHERE usage ->> 'key' = old.key COLLATE "C"
+                   AND NOT (usage ? 'compared' AND (usage ->> 'until')::timestamptz < moment); -- an earlier run has its end
+            END LOOP;
+        ELSIF handling <> 'moving' THEN -- deleting an event or a counter refunds nothing
             INSERT INTO weir.deleted_rows (at, source, meter, key, tenant_key, dimensions, value)
             SELECT coalesce(date_trunc('second', r.period_start), r.at),
                    record_changes.source, r.meter, r.key, r.tenant_key, r.dimensions, nullif(r.value, 0)

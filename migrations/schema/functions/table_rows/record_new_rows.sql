@@ -13,9 +13,15 @@ DECLARE
     known_before timestamptz := moment - CASE WHEN has_waited THEN interval '24 hours' ELSE interval '1 hour' END;
     returned     jsonb; -- the keys of counters that were billed before
 BEGIN
+    -- A counter seems to be restored if it has at least half of what its key was billed. One that may be reset can also
+    -- have counted from 0 again, so it takes five, and most of the statement's.
     IF handling = 'usual' AND NOT has_waited
        AND ((news[1]).kind = 'lifetime_counters' OR (news[1]).kind = 'counters' AND cardinality(news) >= 5) THEN
-        returned := weir.returned_counters(news);
+        SELECT jsonb_object_agg(key, true) FILTER (WHERE is_known) INTO returned
+          FROM (SELECT key, kind, weir.billed_before(meter, key, 'infinity') / 2 BETWEEN 1e-20 AND value AS is_known
+                  FROM unnest(news) WHERE value > 0 OFFSET 0) counters
+        HAVING min(kind) = 'lifetime_counters'
+            OR count(DISTINCT key) FILTER (WHERE is_known) >= greatest(5, count(DISTINCT key) / 2 + 1);
     END IF;
     FOREACH new IN ARRAY news LOOP
         IF new.kind LIKE '%counters' AND handling <> 'approved' THEN

@@ -104,6 +104,15 @@ BEGIN
     END LOOP;
     PERFORM weir.find_tenants(false);
 
+    -- Events from before billing began that change again and again may be counters, so some are noted before they go.
+    WITH today AS (
+        SELECT meter, key FROM weir.row_notes WHERE note = 'changed' AND noted_at > now() - interval '24 hours'
+    )
+    INSERT INTO weir.row_notes (meter, key, note)
+    SELECT meter, key, 'changed'
+      FROM (SELECT meter, key FROM weir.spans WHERE seen ->> 'until' = '-infinity' COLLATE "C" LIMIT 20) changed
+     WHERE (meter, key) NOT IN (SELECT meter, key FROM today GROUP BY meter, key HAVING count(*) >= 3)
+       AND (SELECT count(*) FROM today) < 1000;
     DELETE FROM weir.spans WHERE ctid = ANY (ARRAY(
         SELECT ctid FROM weir.spans WHERE seen ->> 'until' < to_char(now() - interval '91 days', 'YYYY-MM-DD') COLLATE "C"
          ORDER BY seen ->> 'until' COLLATE "C" LIMIT 100000 FOR UPDATE SKIP LOCKED));

@@ -22,11 +22,9 @@ DECLARE
     step    text;
 BEGIN
     PERFORM weir.check_trigger_owner(name, relation, owner);
-    IF NOT pg_has_role((SELECT proowner FROM pg_proc WHERE oid = to_regprocedure(called)), 'USAGE') THEN
-        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- the schema's owner may drop it, but not replace it
-    END IF;
-    IF EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN
-        EXECUTE format('DROP FUNCTION %s CASCADE', called); -- another table has taken the place of that one
+    IF NOT pg_has_role((SELECT proowner FROM pg_proc WHERE oid = to_regprocedure(called)), 'USAGE') -- the schema's owner may only drop it
+       OR EXISTS (SELECT FROM pg_trigger WHERE tgfoid = to_regprocedure(called) AND tgrelid <> ALL (tree)) THEN -- the table was replaced
+        EXECUTE format('DROP FUNCTION %s CASCADE', called);
     END IF;
     PERFORM weir.create_trigger_function(name, relation);
     EXECUTE format('ALTER FUNCTION %s OWNER TO %s', called, owner);

@@ -20,16 +20,7 @@ DECLARE
     keyed   boolean := key IS NOT NULL;
 BEGIN
     needed := needed || ARRAY( -- weir.views learns of a new or renamed column only with the next pass
-        WITH RECURSIVE reads (id, number) AS (
-            SELECT to_regclass(format('weir.%I', r.view))::oid, 0 FROM unnest(readers) r
-             UNION
-            SELECT d.refobjid, d.refobjsubid -- OFFSET keeps each look-up one by index, however large the catalogs are
-              FROM reads r,
-                   LATERAL (SELECT oid FROM pg_rewrite WHERE ev_class = r.id AND rulename = '_RETURN' OFFSET 0) w,
-                   LATERAL (SELECT * FROM pg_depend WHERE classid = 'pg_rewrite'::regclass AND objid = w.oid OFFSET 0) d
-             WHERE d.refclassid = 'pg_class'::regclass
-        )
-        SELECT attname FROM reads JOIN pg_attribute ON attrelid = id AND attnum = number WHERE id = ANY (behind)
+        SELECT unnest(t.columns) FROM unnest(readers) r, weir.tables_behind(r.view, r.mark) t WHERE t.top
          UNION ALL
         SELECT attname
           FROM pg_index
