@@ -70,7 +70,7 @@ func TestTriggersRunAsTheSchemasOwner(t *testing.T) {
 	a.refuses(entry, "permission denied for table plans")
 	a.exec(`GRANT SELECT ON plans TO ` + owner)
 	a.follow(entry)
-	a.exec(`INSERT INTO jobs VALUES (1, 5), (2, 1); UPDATE jobs SET n = 4 WHERE id = 1`)
+	a.exec(`INSERT INTO jobs VALUES (1, 5), (2, 1); UPDATE jobs SET n = 4 WHERE id = 1; DELETE FROM jobs WHERE id = 2`)
 	a.bills("b 10")
 	a.hasFaults()
 
@@ -170,6 +170,25 @@ func TestRelayFailsNoWriteWithASnapshot(t *testing.T) {
 			a.is(`SELECT key FROM weir.usage GROUP BY key HAVING min(value) > 0`, "") // nothing runs on
 		})
 	}
+}
+
+// Release 0.12.0 had no weir.deleted_rows, so the schema's owner had no privilege on it.
+func TestUpgradeLetsTheSchemasOwnerNoteDeletions(t *testing.T) {
+	pgtest.Long(t)
+	const release = 130
+	a := newApp(t, plain)
+	owner := a.newRole("owner")
+	a.exec(`ALTER SCHEMA weir OWNER TO ` + owner)
+	a.exec(a.refuses(events, "GRANT "))
+	a.follow(events)
+	a.exec(`INSERT INTO jobs VALUES (1, 5)`)
+	for range migrations.Latest() - release {
+		a.must(migrations.Down(t.Context(), a.db.URL()))
+	}
+	a.must(migrations.Up(t.Context(), a.db.URL()))
+	a.exec(`DELETE FROM jobs`)
+	a.is(`SELECT count(*)::text FROM weir.deleted_rows`, "1")
+	a.hasFaults()
 }
 
 // The migration renews the triggers of release 0.5.0, also for a session that has run them, and reads what they stored.

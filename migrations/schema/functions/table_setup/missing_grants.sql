@@ -22,7 +22,7 @@ WITH named AS (
      UNION
     SELECT 'weir'::regnamespace
 ), written (name, privileges) AS (
-    VALUES ('usage', '{INSERT}'::text[]), ('row_shares', '{INSERT}'), ('row_notes', '{INSERT}'),
+    VALUES ('usage', '{INSERT}'::text[]), ('row_shares', '{INSERT}'), ('row_notes', '{INSERT}'), ('deleted_rows', '{INSERT}'),
            ('spans', '{SELECT,INSERT,UPDATE,DELETE}'), ('waiting_usage', '{SELECT,INSERT,UPDATE,DELETE}'),
            ('followed_meters', '{SELECT}'), ('edges', '{SELECT}'), ('announced_change', '{SELECT}'), ('billed_rows', '{SELECT}')
 )
