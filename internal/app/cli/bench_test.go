@@ -85,6 +85,21 @@ func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 	}
 }
 
+// The command itself fails unless the invoices are exact, and all items are packed and removed in time.
+func TestOutboxRowsAge(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	if err := simulation.CheckClock(); err != nil {
+		t.Skip(err)
+	}
+	var found bench.Aging
+	measure(t, "aging --customers 2 --daily 300").json(&found)
+	if size := found.Sizes[0]; size.WAL.Packing == 0 || len(size.RandomIndexes) != 1 {
+		t.Errorf("got %+v, want packing's WAL and one random index", size)
+	}
+	t.Log(found.Rows())
+}
+
 // The command itself fails unless each line is compared despite a kill, and each invoiced item is confirmed.
 func TestCompanyGetsThroughItsRenewal(t *testing.T) {
 	pgtest.Long(t)

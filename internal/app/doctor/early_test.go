@@ -71,7 +71,11 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 
 	// 3.9 million items a day take 900 bytes for three days, and are packed for 33.
 	lane = "lanes: {stripe: {keep: 36d}}\n"
-	finds(map[Level][]string{OK: {"its items level off at about 22."}, Note: nil})
+	finds(map[Level][]string{
+		OK:   {"its items level off at about 26."},
+		Note: nil,
+		Warn: {"The identities of removed items then add"},
+	})
 
 	db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key <> '1'`)
 	lane = "lanes: {stripe: {type: metronome, metronome: {token: secret, mode: test, url: 'http://127.0.0.1:9'}}}\n"

@@ -18,8 +18,8 @@ type ItemSizes struct {
 const (
 	itemBytes           = 700 // without its payload
 	identityBytes       = 150
-	packedBytes         = 110 // with the usual keys of a payload
-	packedIdentityBytes = 25
+	packedBytes         = 140 // with the usual keys of a payload
+	packedIdentityBytes = 45
 
 	// usualPayloadBytes has the customer, meter, value and time. More is taken to be each item's own.
 	usualPayloadBytes = 200

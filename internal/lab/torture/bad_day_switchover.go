@@ -244,7 +244,7 @@ func (w *world) dropLeftoverSlot(ctx context.Context, former *postgres.Cluster, 
 func (w *world) outliveWarning(ctx context.Context) error {
 	const (
 		onlyInDoubt = `SELECT coalesce(bool_and(` + doubt.SQL + ` IS TRUE), false) FROM weir.deliveries d`
-		noItems     = `SELECT count(*) = 0 FROM weir.deliveries`
+		noItems     = `SELECT count(*) = 0 FROM weir.items`
 	)
 	kept := noItems
 	if w.plan.losesARelay() {

@@ -17,7 +17,8 @@ func benchCommand() *kit.Command {
 	o := &bench.Options{}
 	c := kit.Group("bench", "Measure latency, throughput and cost against a baseline on this machine",
 		benchLatency(o), benchDrain(o), benchCost(o), benchPoison(o), benchHotKey(o), benchIdle(o), benchMemory(o),
-		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o), benchTables(o), benchCompany(o))
+		benchSoak(o), benchUsage(o), benchEnqueue(o), benchDatabases(o), benchYears(o), benchTables(o), benchCompany(o),
+		benchAging(o))
 	c.Long = `Measure a relay that runs in a process of its own, as with weir run. It uses a private
 Postgres, or the empty database that --database-url names.
 
@@ -177,6 +178,21 @@ It needs Linux, a C compiler and pg_stat_statements. For 10,000 customers, use -
 	c.BoolVar(&k.Quick, "quick", false, "leave out the idle minute, and count each hour's usage at once")
 	c.BoolVar(&k.Renewal, "renewal", false, "measure only two starts and the renewal")
 	c.BoolVar(&k.Young, "young", false, "like --renewal, but with only a week of items and no earlier invoices")
+	return c
+}
+
+func benchAging(o *bench.Options) *kit.Command {
+	c, a := measurement(o, bench.MeasureAging, &kit.Command{
+		Use:   "aging",
+		Short: "Measure the disk space and WAL of outbox rows as they age",
+		Long: `Bill the outbox rows of unequal customers with default retention, through 40 days and a renewal.
+Then let the lane's keep pass. The command fails unless the invoices are exact, and all items
+are packed and removed in time.
+
+It needs Linux, a C compiler and pg_stat_statements.`,
+	})
+	c.IntSliceVar(&a.Customers, "customers", []int{2, 20}, "`numbers` of customers, one for each run")
+	c.PositiveVar(&a.Daily, "daily", 400, "number of `events` that an average customer makes in a day")
 	return c
 }
 
