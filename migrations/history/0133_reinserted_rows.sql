@@ -16,6 +16,14 @@ CREATE TABLE IF NOT EXISTS weir.deleted_rows (
 
 ALTER TABLE weir.deleted_rows REPLICA IDENTITY FULL;
 
+DO $$ -- Triggers run as the schema's owner, who may not own weir's tables.
+BEGIN
+    EXECUTE concat((SELECT string_agg(DISTINCT format('GRANT INSERT ON weir.deleted_rows TO %s', proowner::regrole), ';')
+                      FROM weir.followed_meters JOIN pg_proc ON oid = to_regproc('weir.table_' || source)
+                     WHERE NOT has_table_privilege(proowner, 'weir.deleted_rows', 'INSERT')));
+END
+$$;
+
 ALTER TABLE weir.billed_rows ADD COLUMN IF NOT EXISTS billed_at timestamp with time zone;
 
 CREATE INDEX IF NOT EXISTS deleted_rows_at_idx ON weir.deleted_rows (at, meter, key);
