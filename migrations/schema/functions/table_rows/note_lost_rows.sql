@@ -16,7 +16,8 @@ BEGIN
     SELECT array_agg(at) INTO times -- at which more was billed than one arrival's usage
       FROM (SELECT at, hashtext(meter || ' ' || tenant_key) AS tenant_hash, min(CASE WHEN xact IS NULL THEN 0 ELSE value END) AS arrived
               FROM unnest(arrivals)
-             WHERE value > 0 AND (weir.may_be_lost(at, inserted_at, m.partition_lost_at) OR at <= truncated_at AND weir.is_identity(m, at))
+             WHERE value > 0 AND (weir.may_be_lost(at, inserted_at, m.partition_lost_at) OR at <= truncated_at AND weir.is_identity(m, at)
+                   AND (xact IS NULL OR weir.billed_before(meter, key, at) > value)) -- new keys are left to weir.note_truncated_rows
              GROUP BY 1, 2) a
       JOIN (SELECT at, tenant_hash, sum(value) AS billed FROM weir.billed_rows
              WHERE at = ANY (ARRAY(SELECT DISTINCT at FROM unnest(arrivals))) GROUP BY 1, 2) b USING (at, tenant_hash)
@@ -43,12 +44,13 @@ BEGIN
                array_agg(arrived) AS entries, weir.billed_before(m.meter, key, at) + sum(billed) - sum(value) AS surplus
           FROM sides GROUP BY 1, 2, 3
     ), repeats AS ( -- A row that doubles while its price halves seems to have a surplus too.
-        SELECT *, CASE WHEN surplus = ANY (entries) THEN surplus WHEN value = ANY (entries) AND surplus % value = 0 THEN value END AS repeated
-          FROM keys WHERE value > 0 AND surplus > 0 AND weir.is_identity(m, at) AND (at <= truncated_at OR NOT weir.varies(m.mapping))
+        SELECT *, CASE WHEN value > 0 AND surplus > 0 AND weir.is_identity(m, at) AND (at <= truncated_at OR NOT weir.varies(m.mapping)) THEN
+               CASE WHEN surplus = ANY (entries) THEN surplus WHEN value = ANY (entries) AND surplus % value = 0 THEN value END END AS repeated
+          FROM keys
     ), tenants AS (
-        SELECT tenant_key, at, min(k.arrived_at) AS arrived_at, least(sum(k.value), sum(k.arrived)) AS most,
-               sum(k.billed - k.value) - coalesce(sum(r.surplus) FILTER (WHERE repeated > 0), 0) AS surplus
-          FROM keys k LEFT JOIN repeats r USING (tenant_key, at, key) GROUP BY 1, 2
+        SELECT tenant_key, at, min(arrived_at) AS arrived_at, least(sum(value), sum(arrived)) AS most,
+               sum(billed - value - CASE WHEN repeated > 0 THEN surplus ELSE 0 END) AS surplus
+          FROM repeats GROUP BY 1, 2
     )
     INSERT INTO weir.deleted_rows (at, deleted_at, source, meter, key, tenant_key, value)
     SELECT at, least(arrived_at, CASE WHEN at <= truncated_at THEN truncated_at END), m.source, m.meter, key, tenant_key, repeated
