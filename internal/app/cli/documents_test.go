@@ -143,8 +143,8 @@ func TestWaysInRecordUsage(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	db.Exec(t, tutorial(t)[0].text)
-	for _, insert := range blocks(t, repository+usageWaysIn, "") {
-		db.Exec(t, insert.text)
+	for _, way := range []string{"## An outbox row", "## Raw usage", "## A followed table"} {
+		db.Exec(t, blocks(t, repository+usageWaysIn, way)[0].text)
 	}
 	finds(t, db, `SELECT sum(value)::text FROM weir.usage WHERE meter = 'tokens'`, "1734")
 	finds(t, db, `SELECT payload->>'value' FROM weir.items WHERE state = 'pending'`, "1734")

@@ -230,9 +230,7 @@ func TestListFeedsEnqueue(t *testing.T) {
 	c.run("enqueue").wants(exitOK, "1 already there")
 	c.stdin = strings.Replace(c.stdin, `"subject_ref":"a"`, `"subject_ref":"b"`, 1)
 	c.run("enqueue").wants(exitOK, "1 enqueued")
-	if got := stateOf(t, db, 2); got != machine.Pending {
-		t.Errorf("got %s, want pending: the reason was the other item's", got)
-	}
+	finds(t, db, `SELECT state FROM weir.items WHERE subject_ref = 'b'`, "pending") // the reason was the other item's
 }
 
 // weir replace puts corrected items in the place of held ones: all in one transaction, each naming the other.

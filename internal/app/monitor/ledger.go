@@ -54,7 +54,7 @@ const (
 // These are the hours $2 as such texts, and their packs by packs_window_idx.
 const (
 	hourTextsSQL    = `ARRAY(SELECT ` + hourTextSQL + ` FROM unnest($2) hour)`
-	packsOfHoursSQL = `SELECT id FROM weir.packs WHERE subject_kind = 'window' AND weir.window_hours(ref_starts) && ` + hourTextsSQL
+	packsOfHoursSQL = `SELECT id FROM weir.packs WHERE subject_kind = 'window' AND weir.window_hours(ref_starts) COLLATE "C" && ` + hourTextsSQL
 )
 
 // ledgerSQL writes the entries that have changed; their names are the fields of Balance. $1 has the meters' event names,

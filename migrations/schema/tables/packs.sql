@@ -51,4 +51,5 @@ CREATE INDEX packs_customer_idx ON weir.packs (hashtext(customer), inserted_unti
 
 CREATE INDEX packs_leader_idx ON weir.packs (leader);
 
-CREATE INDEX packs_window_idx ON weir.packs USING gin (weir.window_hours(ref_starts)) WHERE subject_kind = 'window';
+CREATE INDEX packs_window_idx ON weir.packs USING gin (weir.window_hours(ref_starts) COLLATE "C")
+        WHERE subject_kind = 'window';

@@ -4,5 +4,5 @@ CREATE OR REPLACE FUNCTION weir.window_hours(refs text[])
  LANGUAGE sql
  IMMUTABLE PARALLEL SAFE
 AS $function$
-SELECT ARRAY(SELECT DISTINCT substring(ref COLLATE "C", '/\d{4}-\d\d-\d\dT\d\d:') FROM unnest(refs) ref)
+SELECT ARRAY(SELECT DISTINCT substring(ref COLLATE "C", '/[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:') FROM unnest(refs) ref)
 $function$;
