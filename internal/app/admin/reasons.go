@@ -48,7 +48,7 @@ const (
 	mendRoom     = "Make room: start or speed up its consumers, or raise its limits"
 	mendOrderKey = "Abandon it. Enqueue it again with another order_key and a new subject_ref, unless somebody has done so"
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
-	mendPacked   = "Abandon it. If the producer only meant to repeat itself, let it send the event's own time. Send a real difference as a correction, with a subject_ref of its own"
+	mendPacked   = "Abandon it. If the producer only meant to repeat itself, let it send the event's own time. Send a difference as a correction, with a subject_ref of its own, only if nobody has corrected it yet"
 	mendRejected = "Change the payload or the destination as the item's last error asks, and send it again with weir replace"
 	mendMissing  = "Send it again with weir replace, unless somebody has billed it in another way"
 	mendUnknown  = "Ask whoever runs its producer or destination what the code means. Then send it with weir requeue, or give it up with weir abandon"

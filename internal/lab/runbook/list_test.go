@@ -36,7 +36,7 @@ var steps = map[string]string{
 	"WeirOldItemsStay":          "retention.unconfirmed",
 	"WeirPeriodsConflict":       "periods.conflict",
 	"WeirPeriodsUnknown":        "periods.*",
-	"WeirProblem":               "combinations.* cutover.* gap.* job.* payers.* snapshot.* tables.* thresholds.* twice.* unchecked.* usage.*",
+	"WeirProblem":               "combinations.* cutover.* gap.* job.* payers.* retention.* snapshot.* tables.* thresholds.* twice.* unchecked.* usage.*",
 	"WeirReconcileFails":        "unverified.*",
 	"WeirReportedFailures":      "drift.dropped",
 	"WeirRetentionFails":        "retention.failing",
