@@ -53,14 +53,25 @@ CREATE TABLE weir.bench_outbox (
 );
 CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 
+// bareOutbox is a bound for an enqueue: it has the columns and indexes of weir.outbox and weir.deliveries, checks nothing,
+// and only copies each row into the second table.
+const bareOutbox = `
+CREATE TABLE weir.bench_items (LIKE weir.outbox INCLUDING ALL);
+CREATE TABLE weir.bench_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
+CREATE FUNCTION weir.bench_stage() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO weir.bench_deliveries (id, identity_hash, exporter, state)
+    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending' FROM inserted;
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER stage AFTER INSERT ON weir.bench_items REFERENCING NEW TABLE AS inserted EXECUTE FUNCTION weir.bench_stage()`
+
 const dropOutboxes = `
 DO $$
 BEGIN
-    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_events, weir.bench_items,
-        weir.bench_deliveries, weir.bench_lean_items, weir.bench_lean_deliveries,
-        weir.bench_strict_items, weir.bench_strict_deliveries;
-    DROP FUNCTION IF EXISTS weir.bench_stage, weir.bench_lean_stage, weir.bench_lean_follow, weir.bench_strict_stage,
-        weir.bench_strict_follow, weir.bench_strict_refuse;
+    DROP TABLE IF EXISTS weir.bench_outbox, weir.bench_events, weir.bench_items, weir.bench_deliveries;
+    DROP FUNCTION IF EXISTS weir.bench_stage;
 END
 $$`
 
@@ -114,7 +125,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	statements := []string{dropOutboxes, plainOutbox, highVolumeTableSQL("weir.bench_events"), bareOutbox, leanOutbox, strictOutbox}
+	statements := []string{dropOutboxes, plainOutbox, highVolumeTableSQL("weir.bench_events"), bareOutbox}
 	if _, err := conn.Exec(ctx, strings.Join(statements, ";")); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
@@ -194,8 +205,6 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) [][]enqueu
 		{"INSERT", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.outbox"))}},
 		{"weir.enqueue()", o.Items, 1, [2]commit{statement(plainOne), statement(weirFunction)}},
 		{"outbox.Enqueue", o.Items, 1, [2]commit{plainInTx, enqueue}},
-		{"bound: INSERT, all checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_strict_items"))}},
-		{"bound: INSERT, essential checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_lean_items"))}},
 		{"bound: INSERT, no checks", o.Items, 1, [2]commit{statement(plainOne), statement(insertOne("weir.bench_items"))}},
 		{"INSERT, table for high volume", o.Items, 1, [2]commit{statement(plainOne), statement(ownTableOne)}},
 		{"INSERT, raw usage", o.Items, 1, [2]commit{statement(plainOne), statement(usageOne)}},
