@@ -15,8 +15,8 @@ func (c *Config) MeterAnswers() store.Answers {
 		case m.ExpireAfter > 0: // a level that is left behind ends by itself
 			a.SameKey[name] = store.KeyAdds
 		}
-		// An hour's sum shows no peak that was reported in another hour, and weir asks only Stripe about a backfill.
-		unchecked := isPeak(m.Aggregate) || m.Aggregate != "last" && c.Lanes[m.Lane] != nil && c.Lanes[m.Lane].Type == "metronome"
+		// An hour's sum shows no peak that was reported in another hour, and only a forgetful provider is asked about old usage.
+		unchecked := isPeak(m.Aggregate) || m.Aggregate != "last" && !c.Promises(m.Lane).Forgetful()
 		if unchecked && c.Bills(m.Lane) && !c.writes(name, "shadow") {
 			a.Unvouched = append(a.Unvouched, name)
 		}
