@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -155,4 +156,23 @@ func TestPeakOfExistingRowsIsBilledOnce(t *testing.T) {
 			d.invoiced(c.want)
 		})
 	}
+	t.Run("a new customer's row has waited for the meter", func(t *testing.T) {
+		d := newInvoicedDay(t, sandbox.Readings{})
+		d.subscribe(0, "c", "classic", "seats")
+		d.subscribe(time.Minute, "d", "classic", "seats")
+		d.db.Exec(t, keyedCalls)
+		d.db.Exec(t, `INSERT INTO calls (account, tokens, at) VALUES ('cus_c', 8, $1)`, d.zero.Add(25*time.Hour))
+		decided := fmt.Sprintf(settings, "", sinceField(d.zero))
+		d.configure(strings.Replace(decided, "repeat: false, ", "", 1))
+		d.run("migrate", "up").wants(exitOK)
+		d.db.Exec(t, `INSERT INTO calls (account, tokens) VALUES ('cus_d', 3)`)
+		d.sendAt(time.Since(d.zero))
+		d.has("1", `SELECT count(*)::text FROM weir.strays WHERE tenant_key = 'cus_d'`)
+
+		d.configure(decided)
+		d.sendAt(time.Since(d.zero))
+		d.compareNow()
+		d.has("cus_c", `SELECT string_agg(tenant_key, ' ') FROM weir.windows WHERE held = 'reported_before'`)
+		d.invoiced("c[{0}] d[{0}] c[{0}] d[{3}]")
+	})
 }

@@ -96,6 +96,10 @@ func (w *dueWindow) mayBeReported(c conditions) bool {
 	if !slices.Contains(c.Unvouched, w.meter) || w.writtenOff.Valid || w.shadowed.Valid {
 		return false
 	}
+	// Usage that has waited for its meter keeps only its hour and its latest time. For one row, that is exact.
+	if w.isPeak() && w.rows == 1 && w.firstAt.After(w.from) && !w.lastAt.Before(c.backfilledTo[w.meter]) {
+		return false
+	}
 	item := windowItem{window: w, value: w.itemValue()}
 	return item.isBackfill(c) || w.isPeak() && item.value.IsPositive() && w.firstAt.Before(c.backfilledTo[w.meter])
 }
