@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -98,8 +99,10 @@ func TestKeyInASecondSeries(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, answer string
 		ownEnd         bool // the producer records 0 for "eu" half an hour after the move
+		resized        bool // "eu" gets 200 an hour after the move, so that "us" waits too
 		want           string
 	}{
+		"the original is resized":  {answer: ", same_key: adds", resized: true, want: "c[{705}] c[{300}]"},
 		"it has moved":             {answer: ", same_key: moves", want: "c[{505}] c[{0}]"},
 		"it has got a replica":     {answer: ", same_key: adds", want: "c[{505}] c[{300}]"},
 		"the producer ends it":     {ownEnd: true, want: "c[{555}] c[{0}]"},
@@ -113,6 +116,9 @@ func TestKeyInASecondSeries(t *testing.T) {
 			d.volume(d.fullHour(1), "a", "eu", 100)
 			d.volume(d.fullHour(1), "b", "eu", 1)
 			d.volume(d.fullHour(3), "a", "us", 100)
+			if c.resized {
+				d.volume(d.fullHour(4), "a", "eu", 200)
+			}
 			d.volume(d.fullHour(6), "a", "us", 0)
 			d.volume(d.fullHour(6), "a", "eu", 0)
 			d.volume(d.fullHour(6), "b", "eu", 0)
@@ -124,6 +130,8 @@ func TestKeyInASecondSeries(t *testing.T) {
 			d.compareNow()
 			if asked := d.problemsOf("usage.same_key"); (len(asked) == 1) != (c.answer != "") {
 				t.Errorf("the questions are %+v", asked)
+			} else if asked != nil && !strings.Contains(asked[0].Text, " 1 key got") {
+				t.Errorf("one key is in question: %s", asked[0].Text)
 			}
 
 			d.configure(fmt.Sprintf(meters, c.before+c.answer))

@@ -42,8 +42,11 @@ type MovedKeys struct {
 // movedKeysSQL gives the producer an hour to end the earlier level itself.
 const movedKeysSQL = `
 SELECT DISTINCT ON (meter) meter, count(*) OVER (PARTITION BY meter), at, tenant_key, key, dimensions
-  FROM weir.levels
- WHERE NOT expiry AND at < now() - interval '1 hour' AND meter IN (SELECT meter FROM weir.weighted_meters WHERE valid_to = 'infinity')
+  FROM (SELECT DISTINCT ON (meter, tenant_key, key) *
+          FROM weir.levels
+         WHERE NOT expiry AND at < now() - interval '1 hour'
+           AND meter IN (SELECT meter FROM weir.weighted_meters WHERE valid_to = 'infinity')
+         ORDER BY meter, tenant_key, key, at) first_of_key
  ORDER BY meter, at`
 
 // ReadMovedKeys returns those that need an answer.
