@@ -72,8 +72,10 @@ func (in *Inspection) awaitingSums(ctx context.Context, o machine.OldItems) erro
 	rows := fetch.Rows(ctx, in.DB, "read the items that wait for sums", awaitingSQL, o.Lane, grace.Seconds(), in.openFrom[o.Lane], MostOpen, Most)
 	err := rows.One(&now, &since, &closes)
 	p := in.Add("old.awaiting_sums", health.Warn,
-		"a running relay asks the provider, and then sends them. After lost commits, that takes 15 minutes to two hours",
-		"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them",
+		"a running relay asks the provider, and then sends them. After lost commits, or if weir has just sent other usage of their hour, "+
+			"that takes 15 minutes to two hours",
+		"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them, "+
+			"or another job if they are dated before their table was set up",
 		o.Lane, units.Plural(o.Items, "old item"))
 	switch {
 	case err != nil, since != nil && now.Sub(*since) >= SumsTake:

@@ -100,7 +100,7 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	}
 	used := func() time.Time { at, _ := usage(); return at }
 	age := k.ageIn(machine.Home{Absent: it.Absent, LostUntil: it.LostUntil})
-	why := "another copy of the database may have sent it, and the provider may have forgotten its identifier"
+	why := "another copy of the database or another job may have sent it, and the provider may not recognise it"
 	if !age.Old(age.Exposed(it, used), it.ClaimedAt) {
 		if !age.LostRoute(it, used) {
 			return exporter.Outcome{}, false
