@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/settle"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
@@ -68,7 +69,8 @@ var lineFaults = map[verdict.Code]lineFault{
 	},
 	"billed_twice": {
 		what: "is billed by two lines",
-		fix:  "Cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off %[1]s`.",
+		fix: "If you have answered that both prices are meant, refund nothing: `weir invoices` then clears this. Otherwise " +
+			"cancel one of the overlapping subscriptions or items, refund the amount, and run `weir invoices write-off %[1]s`.",
 	},
 	"meter_replaced": {
 		what: "isn't billed, since the line's price is on a meter that was deactivated",
@@ -222,17 +224,20 @@ const (
 )
 
 // invoiceProblems returns a problem for each of the latest wrong bills, and one for all others. It also returns the
-// lines that it has read.
+// lines that it has read, and corrects the counts in lanes: see awaitAnswers.
 func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem, _ []store.Stored) {
 	total := lanes.Total()
-	rest := total.Unsettled
-	if rest == 0 {
+	if total.Unsettled == 0 {
 		return nil, nil
 	}
 	lines, err := store.List(ctx, db, store.Filter{Unsettled: true, NoQuestions: true, Limit: linesRead + total.Settling})
+	if err == nil {
+		err = db.awaitAnswers(ctx, lanes, lines)
+	}
 	if err != nil {
 		all = append(all, health.Unchecked("Invoice lines", err))
 	}
+	rest := lanes.Total().Unsettled
 	bills := wrongBills(lines)
 	for _, b := range bills[:min(len(bills), billsNamed)] {
 		all = append(all, b.problem())
@@ -245,6 +250,28 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 		})
 	}
 	return all, lines
+}
+
+// awaitAnswers marks the lines that two prices bill as Settling, while weir asks whether both are meant, or is about to.
+// Relays do so too, but only in their next round, and nobody may be told to refund meanwhile.
+func (db *Database) awaitAnswers(ctx context.Context, lanes InvoiceLanes, lines []store.Stored) error {
+	twice := func(l store.Stored) bool { return !l.Settling && l.HasCause(verdict.BilledTwice) }
+	if !slices.ContainsFunc(lines, twice) {
+		return nil
+	}
+	states, err := periods.States(ctx, db)
+	for i, l := range lines {
+		asks := func(s periods.State) bool {
+			return s.Lane == l.Lane && (s.Asks(l.Customer, l.Meter) || s.MayYetAsk(l.End))
+		}
+		lane := slices.IndexFunc(lanes, func(s store.Summary) bool { return s.Lane == l.Lane })
+		if lane >= 0 && twice(l) && slices.ContainsFunc(states, asks) {
+			lines[i].Settling = true
+			lanes[lane].Unsettled--
+			lanes[lane].Settling++
+		}
+	}
+	return err
 }
 
 func wrongBills(lines []store.Stored) (bills []wrongBill) {

@@ -106,6 +106,41 @@ func TestFirstMinutesOfASecondPriceWaitForTheAnswer(t *testing.T) {
 			d.invoiced("c[{40} {40}] c[{30000}]")
 		})
 	}
+	t.Run("the invoice comes before the question", func(t *testing.T) {
+		const renewal = 28*time.Hour + 50*time.Minute
+		d := newInvoicedDay(t, sandbox.Readings{})
+		d.configure("usage: {" + readmeMeters + "}")
+		sub := d.subscribe(renewal-24*time.Hour, "c", "flexible", "tokens")
+		d.enqueueTokens(renewal-90*time.Second, "c", 40)
+		d.sendAt(renewal - 3*time.Minute)
+		d.ask(renewal-3*time.Minute, http.MethodPost, "/v1/subscription_items", "subscription="+sub.ID+"&price="+d.price("tokens"))
+		lastSearch := func(at time.Time) {
+			d.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('searched', $1::timestamptz))::json
+			               WHERE kind = 'periods/stripe'`, at)
+		}
+		wantRefunds := func(when string, want int) {
+			if asked := d.problemsOf("invoice.billed_twice"); len(asked) != want {
+				t.Errorf("%s: want %d refunds, got %+v", when, want, asked)
+			}
+		}
+		d.sandbox.SetTime(time.Now())
+		d.run("invoices").wants(exitFindings, "billed by a line")
+		wantRefunds("if a search since the renewal has found no second price", 1)
+		lastSearch(d.zero.Add(renewal))
+		wantRefunds("before the question", 0)
+
+		d.enqueueTokens(renewal+time.Minute, "c", 30000)
+		d.db.Exec(t, relistSQL)
+		d.work()
+		d.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = NULL`) // as until the next round of invoices
+		wantRefunds("before the answer", 0)
+		d.sayBothAreMeant()
+		d.run("invoices").wants(exitOK)
+		wantRefunds("after the answer", 0)
+		d.release()
+		d.asksNothing()
+		d.invoiced("c[{40} {40}] c[{30000} {30000}]")
+	})
 }
 
 const tokenPrice = "currency=usd&product_data[name]=p&recurring[interval]=day&recurring[usage_type]=metered&" +

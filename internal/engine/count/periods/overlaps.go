@@ -132,11 +132,26 @@ func (s State) OpenOverlaps(ctx context.Context, db machine.DB) ([]Overlap, erro
 	return slices.DeleteFunc(slices.Clone(s.Overlaps), closed), nil
 }
 
+// Asks reports whether a person has yet to say if a customer's two prices for an event are meant.
+func (s State) Asks(customer, event string) bool {
+	return slices.ContainsFunc(s.Overlaps, func(o Overlap) bool {
+		doubled := slices.ContainsFunc(o.Doubled, func(d Doubled) bool { return d.Event == event })
+		return o.Customer == customer && doubled && o.NeedsAnswer() && !o.Over
+	})
+}
+
+// MayYetAsk reports whether rounds may still find a second price that came just before a time.
+func (s State) MayYetAsk(before time.Time) bool {
+	return s.Denied == "" && s.Searched.Before(before.Add(changeTakes)) && s.Now.Sub(before) < noticeTakes
+}
+
 const (
 	// maxOverlaps limits those that hold nothing, and those that get amounts.
 	maxOverlaps = 20
 	// changeTakes is how long an application may need to cancel a subscription after it has created the next.
 	changeTakes = 5 * time.Minute
+	// noticeTakes is how long rounds may need to find a second price: see searchDue.
+	noticeTakes = 90 * time.Minute
 	// together is how long an application may need to give a subscription the prices of one plan.
 	together = time.Minute
 	// handover is how long a subscription with a known end may outlast the start of the one that replaces it.

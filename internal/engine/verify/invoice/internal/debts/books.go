@@ -58,11 +58,7 @@ func Read(ctx context.Context, c *scope.Config, saved *progress.Progress, of ver
 // asksAboutOverlap reports whether a person has yet to say if two prices of an account are meant.
 func asksAboutOverlap(ctx context.Context, c *scope.Config, of verdict.Account) (bool, error) {
 	states, err := periods.States(ctx, c.DB)
-	asks := func(o periods.Overlap) bool {
-		doubled := slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return d.Event == of.Meter })
-		return o.Customer == of.Customer && doubled && o.NeedsAnswer() && !o.Over
-	}
-	return slices.ContainsFunc(states, func(s periods.State) bool { return s.Lane == c.Lane && slices.ContainsFunc(s.Overlaps, asks) }), err
+	return slices.ContainsFunc(states, func(s periods.State) bool { return s.Lane == c.Lane && s.Asks(of.Customer, of.Meter) }), err
 }
 
 // OpenFor returns the line that would bill a carry of a debt, or nil if the provider wasn't asked.
