@@ -15,7 +15,13 @@ const (
 	// moments has a time with microseconds, one with whole seconds and a date, all of the last two days.
 	moments = `CREATE TABLE moments AS SELECT s + '1 us' AS precise, s AS coarse, date_trunc('day', s, 'UTC') AS day
 		FROM date_trunc('second', now() - interval '3 hours') s;`
+	elsewhere = `date_trunc('day', precise, 'Asia/Kathmandu')`
+	hour      = `date_trunc('hour', precise)`
+	quarter   = `date_bin('15 min', precise + '3 hours', day)`
+
 	noKey = plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey;`
+
+	pricedParts = partitioned + `CREATE TABLE plans AS SELECT 10 AS price, true AS paid;`
 
 	refill = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup;`
 )
@@ -50,6 +56,16 @@ var habits = map[string]habit{
 		`DELETE FROM jobs`}},
 	"a queue has a date in its key": {adds: "a 150", replaces: "a 50", steps: []string{
 		rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)")}},
+	"a queue has another zone's date in its key": {adds: "a 100", replaces: "a 50", steps: []string{
+		rows(elsewhere, "(1, 50)"), `DELETE FROM jobs`, rows(elsewhere, "(1, 50)")}},
+	"an hourly rollup is truncated and restored": {adds: "a 100", replaces: "a 50", steps: []string{
+		rows(hour, "(1, 50)"), `TRUNCATE jobs`, rows(hour, "(1, 50)")}},
+	"an hourly rollup is copied, and deleted later": {adds: "a 100", replaces: "a 50", steps: []string{
+		rows(hour, "(1, 50)"), rows(hour, "(2, 50)"), `DELETE FROM jobs WHERE id = 1`}},
+	"a priced rollup's partition is restored": {tables: pricedParts, entry: priced, adds: "a 400", replaces: "a 200", steps: []string{
+		rows(quarter, "(1, 10), (2, 10)"), `TRUNCATE high`, rows(quarter, "(1, 10)"), rows(quarter, "(2, 10)")}},
+	"a partition is lost after a price cut": {tables: pricedParts, entry: priced, adds: "a 220", replaces: "a 200", steps: []string{
+		rows("day", "(-1, 2), (1, 10)"), `UPDATE plans SET price = 5; TRUNCATE low`, rows("day", "(2, 20)")}},
 	"an ORM inserts first": {adds: "a 320", replaces: "a 170", steps: []string{
 		rows("coarse", "(1, 100), (2, 50)"), rows("coarse", "(3, 120), (4, 50)") + `DELETE FROM jobs WHERE id < 3`}},
 	"an ORM saves twice in a transaction": {adds: "a 200", replaces: "a 100", steps: []string{
@@ -154,6 +170,10 @@ func TestOrdinaryTablesAreNeverAsked(t *testing.T) {
 			thirty("precise") + rows("day - interval '1 day'", "(-1, 5)"), `DROP TABLE low`, backUp + refill}},
 		"a row doubles, after retention has dropped a partition": {tables: partitioned, want: "a 200", steps: []string{
 			rows("precise", "(1, 100)"), `DROP TABLE low`, `UPDATE jobs SET n = 200`}},
+		"a price is cut, and retention drops a partition": {tables: pricedParts, entry: priced, want: "a 150", steps: []string{
+			rows("day", "(1, 10)"), `UPDATE plans SET price = 5; DROP TABLE low`, rows("day", "(2, 10)")}},
+		"a tenant is cleared, and retention drops a partition": {tables: partitioned, want: "a 20", steps: []string{
+			rows("day", "(1, 10)"), `UPDATE jobs SET account = NULL; DROP TABLE low`, rows("day", "(2, 10)")}},
 		"a partition is rewritten, and then its rows go": {tables: partitioned, want: "a 60", steps: []string{
 			rows("day", "(1, 10)"), `VACUUM FULL high`, rows("day", "(2, 20)"), rows("day", "(3, 30)"), `DROP TABLE high`}},
 		"a table only grows": {want: "a 6000", steps: []string{thirty("precise"), backUp + refill}},

@@ -39,6 +39,52 @@ var rewriteScripts = map[string]script{
 		bill lowered → a 200000
 		UPDATE jobs SET ok = id > 1 → a 200000
 		upkeep → a 195000`},
+	"another tenant's request ends lower": {lines: `
+		` + forty(1000, "3h") + `; INSERT INTO jobs VALUES (0, 4096, 'b') → a 40000, b 4096
+		` + oneByOne("1") + ` → a 40000, b 4096
+		UPDATE jobs SET n = 300 WHERE id = 0 → a 40000, b 300
+		upkeep → a 40, b 300 !lowered
+		bill lowered → a 40000, b 300`},
+	"another tenant's request ends higher": {lines: `
+		` + forty(10, "3h") + `; INSERT INTO jobs VALUES (0, 2, 'b'), (-1, 3, 'c') → a 400, b 2, c 3
+		` + oneByOne("n * 1000") + ` → a 400, b 2, c 3
+		UPDATE jobs SET n = 3000 WHERE id = -1 → a 400, b 2, c 3000
+		UPDATE jobs SET n = 500 WHERE id = 0 → a 400, b 500, c 3000
+		upkeep → a 400, b 500, c 3 !old
+		dismiss old → a 400, b 500, c 3`},
+	"a young row is rounded with the old ones": {lines: `
+		` + forty(1000, "3h") + `; INSERT INTO jobs VALUES (0, 1900, 'b') → a 40000, b 1900
+		UPDATE jobs SET n = n / 1000 → a 40000, b 1
+		upkeep → a 40, b 1 !lowered
+		bill lowered → a 40000, b 1900`},
+	"one tenant's burst": {lines: `
+		INSERT INTO jobs VALUES (0, 100, 'b', now() - interval '25h'), (-1, 1, 'a', now() - interval '25h') → a 1, b 100
+		INSERT INTO jobs SELECT generate_series(1, 1000), 1, 'a', now() - interval '4d' → a 1, b 100
+		UPDATE jobs SET n = 130 WHERE id = 0 → a 1, b 100
+		SELECT weir.review_rows(9) → a 1, b 100 !old
+		pause → a 1, b 130 !old
+		UPDATE jobs SET n = 2 WHERE id = 1 → a 1, b 130 !old
+		upkeep → a 1, b 130 !old
+		pause → a 1, b 130 !old
+		UPDATE jobs SET n = 2 WHERE id = -1 → a 1, b 130 !old
+		upkeep → a 2, b 130 !old
+		dismiss old → a 2, b 130`},
+	"a burst over many tenants, in batches": {lines: `
+		INSERT INTO jobs SELECT i, 10, CASE i WHEN 0 THEN 'b' WHEN 1 THEN 'a' WHEN 1002 THEN 'c' ELSE 't' || i END, now() - interval '2d' FROM generate_series(0, 1002) i → a 10, b 10, c 10
+		UPDATE jobs SET n = 20 WHERE id BETWEEN 1 AND 1000 → a 10, b 10, c 10
+		upkeep → a 10, b 10, c 10 !old
+		UPDATE jobs SET n = 20 WHERE id > 1000 → a 10, b 10, c 10 !old
+		UPDATE jobs SET n = 13 WHERE id = 0 → a 10, b 10, c 10 !old
+		SELECT weir.review_rows(9) → a 10, b 10, c 10 !old
+		pause → a 10, b 13, c 10 !old
+		dismiss old → a 10, b 13, c 10`},
+	"a burst over many tenants, row by row": {lines: `
+		INSERT INTO jobs SELECT i, 10, CASE i WHEN 1 THEN 'a' WHEN 1001 THEN 'c' ELSE 't' || i % 5 END, now() - interval '2d' FROM generate_series(1, 1001) i → a 10, c 10
+		DO $$ BEGIN FOR i IN 1..1000 LOOP UPDATE jobs SET n = 20 WHERE id = i; COMMIT; END LOOP; END $$ → a 10, c 10
+		upkeep → a 10, c 10 !old
+		UPDATE jobs SET n = 20 WHERE id = 1001 → a 10, c 10 !old
+		pause → a 10, c 10 !old
+		dismiss old → a 10, c 10`},
 	"young rows fall, and one is refunded while weir asks": {lines: `
 		` + forty(5000, "0") + ` → a 200000
 		UPDATE jobs SET n = n / 1000 → a 200

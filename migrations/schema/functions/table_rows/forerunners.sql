@@ -19,7 +19,9 @@ UPDATE weir.billed_rows b SET billed_at = NULL
    AND billed_at > first_billed AND billed_at < deleted_at
    AND billed_at > deleted_at - CASE WHEN b.at <> date_trunc('second', b.at) AND billed_at > greatest(first_billed, b.at) + '1 hour' THEN interval '7 days' ELSE '1 hour' END
    AND row_hash <> weir.row_hash(m.meter, m.source || ':~') -- weir's own corrections
-   AND (m.mapping ? 'reinserted' OR weir.is_identity(m, b.at) AND (b.at <> date_trunc('second', b.at) OR billed_at > b.at + interval '1 min'))
+   AND (m.mapping ? 'reinserted' OR weir.has_primary_key(m) AND m.mapping ->> 'kind' <> 'period_counters'
+        AND b.at NOT IN (date_trunc('day', b.at, m.mapping ->> 'zone'), date_trunc('day', b.at, 'UTC'))
+        AND (b.at <> date_trunc('second', b.at) OR billed_at > b.at + interval '1 min'))
    AND NOT EXISTS (SELECT FROM weir.deleted_rows d WHERE d.at = ANY (ARRAY(SELECT at FROM gone)) AND (d.at, weir.row_hash(meter, key)) = (b.at, row_hash))
 RETURNING tenant_key, m.meter, value, b.at, dimensions, m.source || ':?', '0'::xid8, deleted_at
 $function$;

@@ -46,11 +46,14 @@ BEGIN
                   FROM weir.waiting_usage WHERE reason = 'late' GROUP BY source, meter) l
          GROUP BY source
     LOOP
-        IF late.unjudged >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
+        SELECT weir.burst_rows(late.source, late.first - interval '5 min') INTO ids
+         WHERE late.unjudged >= 1000 OR EXISTS (SELECT FROM weir.waiting_usage -- a backfill is held for as long as it runs
                                          WHERE source = late.source AND reason IN ('old', 'lowered')
-                                           AND noted_at > late.first - interval '5 min' AND NOT usage @> '{"cause": "rescaled"}') THEN
-            PERFORM weir.announce_change();
-            PERFORM weir.hold_changes(array_agg(id), NULL) FROM weir.waiting_usage WHERE (source, reason) = (late.source, 'late');
+                                           AND noted_at > late.first - interval '5 min' AND NOT usage @> '{"cause": "rescaled"}');
+        IF ids IS NOT NULL THEN
+            PERFORM weir.announce_change(), weir.hold_changes(ids, NULL);
+            PERFORM weir.settle_waiting(late.source, 'late', now() - interval '5 min', true) -- others wait to see if it spreads
+              WHERE late.first < now() - interval '5 min' AND EXISTS (SELECT FROM weir.waiting_usage WHERE (source, reason) = (late.source, 'late'));
         ELSIF late.rows <= few OR late.last < now() - interval '2 min' OR late.first < now() - interval '1 hour' THEN
             PERFORM weir.settle_waiting(late.source, 'late', late.last, true);
         ELSE
