@@ -35,7 +35,8 @@ func lockReported(ctx context.Context, tx DB, from Destination, identities [][32
 	}
 	named := column(identities, func(i *[32]byte) []byte { return i[:] })
 	found, err := lockUnpacked(ctx, tx, from, named)
-	if err != nil || len(found) == len(named) {
+	mayRepeat := func(r Reported) bool { return r.State == Pending || r.State == Quarantined } // a packed item
+	if err != nil || len(found) == len(named) && !slices.ContainsFunc(found, mayRepeat) {
 		return found, err
 	}
 	if err := unpack(ctx, tx, named); err != nil {
@@ -68,15 +69,12 @@ type Original struct {
 	Age time.Duration
 }
 
+// originalSQL prefers a packed item to a later row with its identity, which is never sent.
 const originalSQL = `
-SELECT d.state, d.exporter, o.destination_account, o.mode,
-       coalesce(extract(epoch FROM clock_timestamp() - coalesce(d.first_attempt_at, d.accepted_at)), 0)::float8
-  FROM weir.by_identity($1) o
-  JOIN weir.deliveries d ON d.id = ANY (ARRAY[o.id])
- UNION ALL
 SELECT state, exporter, destination_account, mode,
-       extract(epoch FROM clock_timestamp() - coalesce(first_attempt_at, accepted_at))::float8
-  FROM weir.packed_by_identity(ARRAY[$1::bytea])
+       coalesce(extract(epoch FROM clock_timestamp() - coalesce(first_attempt_at, accepted_at)), 0)::float8
+  FROM weir.items_by_id(ARRAY[weir.packed_id($1), (SELECT id FROM weir.by_identity($1) LIMIT 1)])
+ ORDER BY id
  LIMIT 1`
 
 // Original finds an item by its identifier. It returns ErrNotFound if there is none, or if the identifier isn't weir's.

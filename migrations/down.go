@@ -91,14 +91,12 @@ func unpackAll(ctx context.Context, db Queryer) error {
 			return err
 		}
 	}
-	left, err := fetch.Values[int64](ctx, db, step, `SELECT id FROM weir.packed_items LIMIT 1`)
-	if len(left) == 0 || err != nil {
-		return err
-	}
-	return fmt.Errorf("item %d can't be unpacked for an earlier release, since a later item has its identity: abandon "+
-		"the items that were quarantined as repeated, delete their rows from weir.outbox and weir.deliveries in one "+
-		"statement, and try again", left[0])
+	_, err := fetch.Values[string](ctx, db, step, forgetPositionSQL)
+	return err
 }
+
+// forgetPositionSQL makes the next relay begin with a new slot: an earlier release can't read what packing has announced.
+const forgetPositionSQL = `DELETE FROM weir.checkpoints WHERE EXISTS (SELECT FROM weir.packed_identities) RETURNING slot`
 
 var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]+);`)
 

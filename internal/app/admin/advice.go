@@ -83,6 +83,9 @@ func Advice(r *machine.Record, fate Fate) []string {
 		if r.Code() == maybeSentBefore {
 			return warned(r, fate, explain(r), command(ifSetBack, "abandon %d", r.ID), command(ifNewEvent, "requeue %d", r.ID))
 		}
+		if r.Code() == repeated {
+			return []string{explain(r), command("", "abandon %d", r.ID)}
+		}
 		return warned(r, fate, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
 	}
 	return nil

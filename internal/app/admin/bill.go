@@ -31,6 +31,9 @@ func doubtOf(r *machine.Record) *doubt {
 	case r.Code() == maybeSentBefore:
 		d.why = "its row may have been sent before, as another item"
 		d.guarded = false
+	case r.Code() == repeated:
+		d.why = "an earlier item with its identity was sent"
+		d.guarded = false
 	case r.UnseenAttemptAt != nil:
 		d.why = arrived + " from another copy of this database"
 	case r.State != machine.Uncertain && r.FirstAttemptAt == nil && d.guarded:

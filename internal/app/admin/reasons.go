@@ -65,6 +65,9 @@ const (
 // identifier of its own, so no destination would recognise a repeat.
 const maybeSentBefore = "maybe_sent_before"
 
+// repeated is the reason of an item that has the identity of a packed one.
+const repeated = "repeated"
+
 // reasons is the one table of reasons, by code. mend is for quarantined items, and for lanes that their broker has paused.
 var reasons = map[string]struct {
 	words, mend string
@@ -73,7 +76,7 @@ var reasons = map[string]struct {
 	machine.Held: {"Somebody has held it back with weir hold", "Release it when it may be sent", elsewhere},
 	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
 	"removed":    {"An item with its identity was removed, and may have been sent or written off", mendDoubt, elsewhere},
-	"repeated":   {"An earlier item has its identity, and was sent with another payload", mendPacked, elsewhere},
+	repeated:     {"An earlier item has its identity, and was sent", mendPacked, elsewhere},
 	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
 
 	maybeSentBefore: {"Its row has the key of an earlier row of the outbox table, and may be that row", mendRepeat, elsewhere},
@@ -176,7 +179,7 @@ func ReasonFor(state machine.State, code string) Reason {
 		}
 	case code == machine.Held:
 		r.Act = Release.Name
-	case code == maybeSentBefore:
+	case code == maybeSentBefore, code == repeated:
 		r.Act = Abandon.Name
 	case r.place != inItem:
 		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, mendUnknown), Requeue.Name

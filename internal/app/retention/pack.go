@@ -28,8 +28,8 @@ const (
 	packPage     = 10 * page // items that one statement reads or plans
 	packedAtOnce = 2 * page  // about how many one transaction packs
 
-	// packLease is more than a slice takes.
-	packLease = 15 * time.Minute
+	// packLease is more than a slice takes. If a relay dies in one, packing waits so long.
+	packLease = 5 * time.Minute
 )
 
 // packPlace is how far all relays have come in packing a lane. The ids are those behind which the next slices begin.

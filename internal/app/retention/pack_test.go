@@ -168,6 +168,42 @@ DELETE FROM weir.packs WHERE id = 3`)
 	}
 }
 
+// A later row with a packed item's identity doesn't stand in for that item.
+func TestRepeatHidesNoPackedItem(t *testing.T) {
+	db := pgtest.Migrated(t)
+	finishedItems(t, db, 2)
+	wantPacked(t, db, 2)
+	db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+SELECT tenant_key, subject_ref, mode, payload || jsonb_build_object('timestamp', now()) FROM weir.items ORDER BY id`)
+	pool := relaytest.Pool(t, db)
+	store := machine.NewStore(pool, machine.DefaultPolicy())
+	to := machine.Destination{Exporter: "stripe", Mode: "test"}
+	identifier := text(t, db, `SELECT identifier FROM weir.items WHERE id = 1`)
+	if original, err := store.Original(t.Context(), identifier); err != nil || original.State != machine.Accepted {
+		t.Errorf("the original is %+v: %v", original, err)
+	}
+
+	first, _ := machine.ParseIdentifier(identifier)
+	ids, err := store.Report(t.Context(), to, []machine.Refusal{{Identity: first, Cause: machine.Cause{Code: "no_meter"}}})
+	if err != nil || !slices.Equal(ids, []int64{1}) {
+		t.Errorf("rejected %v: %v", ids, err)
+	}
+	second, _ := machine.ParseIdentifier(text(t, db, `SELECT identifier FROM weir.items WHERE id = 2`))
+	err = pgx.BeginFunc(t.Context(), pool, func(tx pgx.Tx) error {
+		found, err := machine.LockReported(t.Context(), tx, to, [][32]byte{second})
+		if len(found) != 1 || found[0].ID != 2 {
+			t.Errorf("locked %+v", found)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, db, `SELECT string_agg(id || ' ' || state, ', ' ORDER BY id) FROM weir.items`, "1 rejected, 2 accepted")
+	wantText(t, db, `SELECT count(*)::text FROM weir.operations WHERE reason LIKE 'it repeated item _, with the payload {%'`, "2")
+}
+
 // Packing would delete the rows of a table that refers to items.
 func TestForeignKeyStopsPacking(t *testing.T) {
 	db := pgtest.Migrated(t)

@@ -55,8 +55,10 @@ func FindID(ctx context.Context, db machine.DB, name string) (int64, error) {
 	if !ok {
 		return 0, &NameError{Name: name}
 	}
-	id, err := fetch.Value[int64](ctx, db, "find "+name,
-		`SELECT id FROM weir.items_by_identity(ARRAY[$1::bytea]) LIMIT 1`, identity[:])
+	id, err := fetch.Value[int64](ctx, db, "find "+name, `
+SELECT id FROM weir.items_by_id(ARRAY[weir.packed_id($1), (SELECT id FROM weir.by_identity($1) LIMIT 1)])
+ ORDER BY id -- a later row may repeat a packed item
+ LIMIT 1`, identity[:])
 	if errors.Is(err, pgx.ErrNoRows) {
 		return 0, fmt.Errorf("item %s: %w: it was never enqueued here, or was removed by weir gc", name, machine.ErrNotFound)
 	}

@@ -1,5 +1,5 @@
 -- Puts some packed items back into weir.outbox and weir.deliveries, where every transition is possible, and returns how many.
--- An item stays packed while a later one has its identity.
+-- A later row with an item's identity makes room for it: that could never be sent, and weir.operations keeps its payload.
 CREATE OR REPLACE FUNCTION weir.unpack(identities bytea[])
  RETURNS integer
  LANGUAGE plpgsql
@@ -11,6 +11,7 @@ AS $function$
 DECLARE
     named   bigint[] := ARRAY(SELECT weir.packed_id(i) FROM unnest(identities) i);
     k       record;
+    twin    record;
     members weir.packed_items[];
     ids     bigint[];
     waiting integer;
@@ -26,9 +27,19 @@ BEGIN
           INTO members, ids, waiting
           FROM weir.packed_items p
          WHERE p.pack = k.id
-           AND p.id IN (SELECT unnest(named)) IS TRUE
-           AND NOT EXISTS (SELECT FROM weir.by_identity(p.identity));
+           AND p.id IN (SELECT unnest(named)) IS TRUE;
         CONTINUE WHEN ids IS NULL;
+        FOR twin IN SELECT o.id, o.payload, d.state, m.id AS original
+                      FROM unnest(members) m, weir.by_identity(m.identity) o,
+                           LATERAL (SELECT state FROM weir.deliveries WHERE id = o.id FOR UPDATE) d
+        LOOP
+            PERFORM weir.announce(k.exporter, jsonb_build_object(twin.state, 1));
+            INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
+            VALUES ('weir', 'abandon', twin.id, twin.state, twin.state,
+                    left(format('it repeated item %s, with the payload %s', twin.original, twin.payload), 2000));
+            WITH state AS (DELETE FROM weir.deliveries WHERE id = twin.id)
+            DELETE FROM weir.outbox WHERE id = twin.id;
+        END LOOP;
         UPDATE weir.packs
            SET id_steps = ARRAY(SELECT CASE WHEN id + step <> ALL (ids) THEN step END FROM unnest(id_steps) step),
                items = items - cardinality(ids),
