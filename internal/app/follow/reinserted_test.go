@@ -21,6 +21,7 @@ const (
 
 	noKey = plain + `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey;`
 
+	timeInKey   = `ALTER TABLE jobs DROP CONSTRAINT jobs_pkey, ADD PRIMARY KEY (id, at);`
 	pricedParts = partitioned + `CREATE TABLE plans AS SELECT 10 AS price, true AS paid;`
 
 	refill = `INSERT INTO jobs SELECT id + 1000, n, account, at FROM backup;`
@@ -56,13 +57,13 @@ var habits = map[string]habit{
 		`DELETE FROM jobs`}},
 	"a queue has a date in its key": {adds: "a 150", replaces: "a 50", steps: []string{
 		rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)"), `DELETE FROM jobs`, rows("day", "(1, 50)")}},
-	"a queue has another zone's date in its key": {adds: "a 100", replaces: "a 50", steps: []string{
+	"a queue has another zone's date in its key": {tables: plain + timeInKey, adds: "a 100", replaces: "a 50", steps: []string{
 		rows(elsewhere, "(1, 50)"), `DELETE FROM jobs`, rows(elsewhere, "(1, 50)")}},
-	"an hourly rollup is truncated and restored": {adds: "a 100", replaces: "a 50", steps: []string{
+	"an hourly rollup is truncated and restored": {tables: plain + timeInKey, adds: "a 100", replaces: "a 50", steps: []string{
 		rows(hour, "(1, 50)"), `TRUNCATE jobs`, rows(hour, "(1, 50)")}},
-	"an hourly rollup is copied, and deleted later": {adds: "a 100", replaces: "a 50", steps: []string{
+	"an hourly rollup is copied, and deleted later": {tables: plain + timeInKey, adds: "a 100", replaces: "a 50", steps: []string{
 		rows(hour, "(1, 50)"), rows(hour, "(2, 50)"), `DELETE FROM jobs WHERE id = 1`}},
-	"a priced rollup's partition is restored": {tables: pricedParts, entry: priced, adds: "a 400", replaces: "a 200", steps: []string{
+	"a priced rollup's partition is restored": {tables: pricedParts + timeInKey, entry: priced, adds: "a 400", replaces: "a 200", steps: []string{
 		rows(quarter, "(1, 10), (2, 10)"), `TRUNCATE high`, rows(quarter, "(1, 10)"), rows(quarter, "(2, 10)")}},
 	"a partition is lost after a price cut": {tables: pricedParts, entry: priced, adds: "a 220", replaces: "a 200", steps: []string{
 		rows("day", "(-1, 2), (1, 10)"), `UPDATE plans SET price = 5; TRUNCATE low`, rows("day", "(2, 20)")}},
@@ -373,4 +374,13 @@ func TestUpgradeAsksAboutWhatWasTakenBack(t *testing.T) {
 	a.follow("reinserted: replaces, " + events)
 	a.perform([]string{`DELETE FROM jobs WHERE id = 60;` + rows("coarse", "(61, 1)")}, false)
 	a.bills("a 6015")
+}
+
+// A round time beside a key of its own is a time of day, so the row that returns is the same one.
+func TestRestoredRowWithARoundTimeIsNotAdded(t *testing.T) {
+	a := newApp(t, plain+moments)
+	a.follow("reinserted: adds, " + events)
+	row := rows(hour+" + '30 min'", "(1, 50)")
+	a.perform([]string{row, `DELETE FROM jobs`, row}, true)
+	a.is(billSQL, "a 50")
 }
