@@ -2,9 +2,13 @@ package releases
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
+
+// mergeAfter matches the line that the changelog says to delete.
+var mergeAfter = regexp.MustCompile(`(?m)^ *merge_after:.*\n`)
 
 // keepsWhatInitSetUp upgrades the tables, view and settings of a release's weir init. Today's relay goes on billing
 // the payer's rows once, and sends nothing for the free account.
@@ -31,6 +35,7 @@ func keepsWhatInitSetUp(t *testing.T, old, now build) {
 
 	record(2) // while no relay runs
 	s.build = now
+	s.config = write(t, "weir.yaml", mergeAfter.ReplaceAllString(read(t, s.config), ""))
 	s.weir("migrate", "up")
 	record(4)
 	s.weir("run", "--once", "--flush")
