@@ -35,7 +35,7 @@ const (
 // packPlace is how far all relays have come in packing a lane. The ids are those behind which the next slices begin.
 type packPlace struct {
 	Due   int64 `json:"due"`
-	Round int64 `json:"round"` // goes through what Due has left behind, a few pages at each call
+	Round int64 `json:"round"` // goes through what Due has left behind, a page at each call that finds nothing
 }
 
 // packing is one call of Pack.
@@ -79,7 +79,7 @@ func (p *packing) next(ctx context.Context) (more bool, err error) {
 	}
 
 	before := p.packed
-	ended, err := p.slice(ctx, &p.place.Round, p.place.Due, leastInSlice)
+	ended, err := p.slice(ctx, &p.place.Round, p.place.Due, packPage)
 	if ended {
 		p.place.Round = 0
 	}
