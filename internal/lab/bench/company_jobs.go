@@ -99,7 +99,7 @@ func (c *business) readStatements(ctx context.Context, p *Phase) error {
 	_, err := pgx.ForEachRow(rows, []any{&s.Text, &s.Calls, &s.Pages, &s.Seconds, &returned}, func() error {
 		s.Job = jobOf(s.Text)
 		p.job(s.Job).Pages += s.Pages
-		if strings.HasPrefix(s.Text, "SELECT d.id, d.state, d.lease_token") { // the ledger's entries
+		if strings.Contains(s.Text, "SELECT d.id, d.state, d.lease_token") { // the ledger's entries
 			p.job(s.Job).Items += returned
 		}
 		if len(p.Heaviest) < 10 {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/audit"
 )
@@ -139,7 +140,7 @@ func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, 
 	return h, nil
 }
 
-// age adds the history, and does what relays would have done meanwhile: the first audits, and a day's cleanup.
+// age adds the history, and does what relays would have done meanwhile: packing, the first audits, and a day's cleanup.
 func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b Bytes, err error) {
 	db, err := r.connect(ctx, nil)
 	if err != nil {
@@ -151,6 +152,10 @@ func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b By
 		return b, err
 	}
 	if b, err = readBytes(ctx, db, years*o.Items); err != nil {
+		return b, err
+	}
+	r.step("packing")
+	if _, err := retention.Pack(ctx, db, "stripe"); err != nil {
 		return b, err
 	}
 	r.step("letting the relay read it for the first time")
