@@ -196,7 +196,9 @@ func (d *Decoder) removed(c *reader, exporter string, counts map[machine.State]i
 			c.fail("state", needs[colState], fmt.Sprintf("%.60q", string(state)))
 		case packed:
 			x := d.add(Packed)
-			x.Exporter, x.State, x.Count = exporter, state, count
+			x.Exporter = exporter
+			x.State = state
+			x.Count = count
 		case count < 0:
 			c.fail("count", "0 or more", fmt.Sprint(count))
 		case count > 0:
