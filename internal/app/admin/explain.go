@@ -10,9 +10,9 @@ import (
 
 	explained "github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Explain says why a customer is billed what it is billed, by all databases. One of several may take patience for each step.

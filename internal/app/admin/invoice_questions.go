@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // invoiceQuestions returns the problems of the sent usage that may be free, and the lanes without its lines.

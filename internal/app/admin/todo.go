@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Todo is what weir queue prints.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // This file decides when a problem is due. What pages in deploy/prometheus/alerts.yml is due now, and a ticket can wait

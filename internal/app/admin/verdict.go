@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // Retitle sets the Title and the Subtitle, also for a page that has read more than the overview, with these results.

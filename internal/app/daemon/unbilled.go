@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 type overviewReader = func(context.Context) (*admin.Overview, error)

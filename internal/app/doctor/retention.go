@@ -3,9 +3,9 @@ package doctor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/engine/retention"
 )
 
 // oldestChecked is how many of the oldest items the check of retention looks at.

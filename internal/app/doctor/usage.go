@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/count"
 )
 

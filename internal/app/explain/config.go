@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/follow"
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Config holds what Read needs.

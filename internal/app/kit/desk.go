@@ -7,9 +7,9 @@ import (
 	"net/url"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Desk puts a feature's problems into the console's queue, with the commands that settle them.

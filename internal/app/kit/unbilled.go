@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Unbilled prints a table of unbilled usage, if there is any. It names the largest tenants of each meter and reason.

@@ -3,7 +3,7 @@ package monitor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
 )
 
 // checkComparisons reports what the comparison of followed tables has found, and where it falls short.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // unlearntFor is how long learning may fail before a period may have begun unseen.

@@ -3,7 +3,7 @@ package monitor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/app/follow"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
 )
 
 // checkTriggers reports triggers that lack privileges, or misread their table.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/payers"
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -16,6 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // Plans returns what relays say about meters of raw usage, or nil for nil.

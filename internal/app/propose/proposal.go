@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/follow"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
 )
 
 // Answers are the flags of weir init. A proposal fills in those that are empty.

@@ -13,7 +13,7 @@ import (
 )
 
 // statementless lists the packages that contain no SQL statement at all: they call those that do.
-var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/app/bulk", "internal/app/kit", "internal/app/web", "internal/app/web/charts"}
+var statementless = []string{"cmd/weir", "internal/app/cli", "internal/app/admin", "internal/app/daemon", "internal/app/console", "internal/app/lanes", "internal/app/config", "internal/engine/collect/bulk", "internal/app/kit", "internal/app/web", "internal/app/web/charts"}
 
 // owners lists the packages whose SQL may name weir's tables. All others may only read catalogs.
 var owners = []struct {
@@ -52,15 +52,15 @@ var owners = []struct {
 	{"internal/engine/deliver/due/arrivals", "", "it only reads ids, to tell the lanes where to look"},
 	{"internal/engine/deliver/unread", "", "it only reads when each source of items was last visited"},
 	{"internal/engine/deliver/takeover", "relays", "it marks the relays that have died"},
-	{"internal/app/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
-	{"internal/app/bulk/resaved", "", "it looks for the items of a file in other spellings"},
+	{"internal/engine/collect/bulk/ledger", "", "it compares a file with earlier imports, and records its events"},
+	{"internal/engine/collect/bulk/resaved", "", "it looks for the items of a file in other spellings"},
 	{"internal/app/removal", "", "it looks for unsent usage in a schema of any version, and drops that"},
-	{"internal/app/follow", "", "it compares followed tables with the settings, and lists what they have set aside"},
-	{"internal/app/outboxtable", "", "it applies the settings of outbox tables, and compares them with what is stored"},
-	{"internal/app/payers", "", "it copies the application's view into weir.customers"},
+	{"internal/engine/collect/follow", "", "it compares followed tables with the settings, and lists what they have set aside"},
+	{"internal/engine/collect/outboxtable", "", "it applies the settings of outbox tables, and compares them with what is stored"},
+	{"internal/engine/verify/payers", "", "it copies the application's view into weir.customers"},
 	{"internal/app/sessions", "sessions", "it keeps who is signed in to a console"},
 	{"internal/app/rehearsal", "", "it empties and clones test databases"},
-	{"internal/app/unbilled", "", "it adds up unbilled usage, and gives a tenant its customer"},
+	{"internal/engine/unbilled", "", "it adds up unbilled usage, and gives a tenant its customer"},
 	{"examples/saas", "", "it is an application"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/retention"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/engine/retention"
 )
 
 // timers are the relay's timers of one interval. Those of the first fire at every start, so each other run counts

@@ -11,11 +11,11 @@ import (
 	"os"
 	"runtime"
 
-	"github.com/weir-relay/weir/internal/app/bulk"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk"
 )
 
 // loading holds the flags of commands that load a file.

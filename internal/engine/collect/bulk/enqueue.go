@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
-	"github.com/weir-relay/weir/internal/app/bulk/resaved"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/resaved"
 	"github.com/weir-relay/weir/outbox"
 )
 

@@ -120,7 +120,7 @@ func TestTenantsAndArchivesAreToldApart(t *testing.T) {
 
 // The manual's SQL runs as written. It also replaces the entry of a tenant while others are still followed.
 func TestRecipeForASchemaForEachTenant(t *testing.T) {
-	recipe, err := os.ReadFile("../../../examples/sql/schema_for_each_tenant.sql")
+	recipe, err := os.ReadFile("../../../../examples/sql/schema_for_each_tenant.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

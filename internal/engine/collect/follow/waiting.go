@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/unbilled"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Waiting is what a table hasn't billed for one reason, cause, meter and tenant.

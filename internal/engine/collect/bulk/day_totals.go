@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
 	"github.com/weir-relay/weir/usage"
 )
 

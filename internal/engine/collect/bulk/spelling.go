@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/times"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
 )
 
 // spelling reads the values of a file. During the survey it notes what each value shows about how the file is written.

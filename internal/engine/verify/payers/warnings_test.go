@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/payers"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // doubled checks which customers are said to pay twice.

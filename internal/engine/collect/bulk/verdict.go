@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
 )
 
 // unknown is what the comparison of a file with the earlier imports has left over.

@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/bulk/ledger"
 	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
 )
 
 // File is an input that can be read in exactly one way.
