@@ -1,6 +1,6 @@
 package machine
 
-import "github.com/weir-relay/weir/internal/core/doubt"
+import "github.com/weir-relay/weir/internal/core/lostcommits"
 
 // This file reads what the provider may have billed otherwise than the items' states say.
 
@@ -23,10 +23,10 @@ var (
 var billedSQL = `CASE WHEN d.first_attempt_at IS NULL AND d.state IN ('pending', 'quarantined')
             THEN ` + unseenAttemptSQL + ` END AS unseen_attempt_at,
        CASE WHEN d.state = 'rejected'
-            THEN (SELECT bool_or(` + doubt.BasisSQL + ` = 'word')
+            THEN (SELECT bool_or(` + lostcommits.BasisSQL + ` = 'word')
                     FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'recover' AND p.to_state = 'rejected') END IS TRUE AS rejected_on_word,
        CASE WHEN d.abandoned_at IS NOT NULL
             THEN (SELECT true FROM weir.operations p
                    WHERE p.item_id = d.id AND p.action = 'replace' AND p.to_state = 'quarantined' LIMIT 1) END IS TRUE AS replaced,
-       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL + ` ELSE ` + doubt.SQL + ` END IS TRUE AS in_doubt`
+       CASE WHEN d.state = 'uncertain' THEN ` + exposedSQL + ` ELSE ` + lostcommits.SQL + ` END IS TRUE AS in_doubt`

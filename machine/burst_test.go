@@ -13,9 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/lab/burst"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -229,8 +229,8 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
 		probe("attention", 0, func(s *Store) error { return errorOf(Inspect.CountAttention(ctx, s.db)) }),
 		probe("glance", 0, func(s *Store) error { return Inspect.Glance(ctx, s.db) }),
-		probe("in doubt", 0, func(s *Store) error { return errorOf(doubt.Except(ctx, s.db, nil)) }),
-		probe("refused", 0, func(s *Store) error { return errorOf(apart.Refused(ctx, s.db)) }),
+		probe("in doubt", 0, func(s *Store) error { return errorOf(lostcommits.Except(ctx, s.db, nil)) }),
+		probe("refused", 0, func(s *Store) error { return errorOf(stuckrows.Refused(ctx, s.db)) }),
 		probe("inherited", 0, func(s *Store) error { return errorOf(Inherited(ctx, s.db)) }),
 		probe("may have old", 2*wholeBacklog, func(s *Store) error {
 			return errorOf(s.MayHaveOld(ctx, burst.Lane, Age{Memory: 24 * time.Hour}))

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // Rest is an amount below the value of the item Of.
@@ -23,7 +23,7 @@ type Rest struct {
 //
 // If the database refuses some rows, the others are changed, and the error names those.
 func (s *Store) Credit(ctx context.Context, f Finding) ([]int64, error) {
-	parts, err := apart.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(tx DB, ids []int64) ([]int64, error) {
+	parts, err := stuckrows.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(tx DB, ids []int64) ([]int64, error) {
 		store := s.on(tx)
 		credited, err := store.credit(ctx, f, ids)
 		if err == nil && slices.Contains(credited, f.Rest.Of) {
@@ -81,7 +81,7 @@ func (s *Store) billRest(ctx context.Context, f Finding) error {
 	}
 	credited, err := s.credit(ctx, f, []int64{offset})
 	if err == nil && len(credited) == 0 { // it must never be sent
-		return apart.ErrUnchanged
+		return stuckrows.ErrUnchanged
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/purge"
 )
 
@@ -54,7 +54,7 @@ func TestInDoubt(t *testing.T) {
 		}
 		var ref string
 		var inDoubt bool
-		err = f.pool.QueryRow(t.Context(), `SELECT coalesce(provider_ref, ''), `+doubt.SQL+` IS TRUE FROM weir.deliveries d WHERE id = $1`, id).Scan(&ref, &inDoubt)
+		err = f.pool.QueryRow(t.Context(), `SELECT coalesce(provider_ref, ''), `+lostcommits.SQL+` IS TRUE FROM weir.deliveries d WHERE id = $1`, id).Scan(&ref, &inDoubt)
 		if err != nil || ref != tt.want || inDoubt != tt.doubt {
 			t.Errorf("%s: provider_ref %q, in doubt %t, %v", tt.what, ref, inDoubt, err)
 		}
@@ -67,7 +67,7 @@ func TestInDoubt(t *testing.T) {
 			t.Errorf("%s: confirmed %v, %v", tt.what, confirmed, err)
 		}
 	}
-	if left, err := doubt.Except(t.Context(), f.pool, nil); err != nil || len(left) != 0 {
+	if left, err := lostcommits.Except(t.Context(), f.pool, nil); err != nil || len(left) != 0 {
 		t.Errorf("got %v, %v", left, err)
 	}
 }

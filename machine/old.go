@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this
@@ -177,7 +177,7 @@ func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
 
 // find writes a finding.
 func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
-	parts, err := apart.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
+	parts, err := stuckrows.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
 		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History, toSeconds(f.Memory)}, more...)...)
 	})
 	return slices.Concat(parts...), err

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 )
 
 // These are the transitions by which people requeue, abandon or hold items that no relay is sending (T9, T11, T12): one
@@ -150,7 +150,7 @@ const vouchSQL = seenSQL + `changed AS (
       FROM seen s
      WHERE d.id = ANY (ARRAY[s.id])
        AND d.lease_token = s.token
-       AND ` + doubt.SQL + `
+       AND ` + lostcommits.SQL + `
     RETURNING d.id
 )
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)

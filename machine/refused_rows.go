@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // This file lets a relay go on past rows that the database refuses to change, or keeps locked.
@@ -15,7 +15,7 @@ import (
 // Try runs do in a transaction of its own, in which a statement fails if it runs, or waits for a lock, for longer than
 // its limit.
 func (s *Store) Try(ctx context.Context, statement, lock time.Duration, do func(*Store) error) error {
-	return apart.Try(ctx, s.db, apart.Patience{Statement: statement, Lock: lock}, func(db DB) error { return do(s.on(db)) })
+	return stuckrows.Try(ctx, s.db, stuckrows.Patience{Statement: statement, Lock: lock}, func(db DB) error { return do(s.on(db)) })
 }
 
 // SweepApart is Sweep from the first item on, but passes over items whose claim the database refuses. It returns an
@@ -25,14 +25,14 @@ func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, e
 	if pgerr.State(err) == "" {
 		return items, err
 	}
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	for after := int64(0); len(items) < limit; {
 		var ids []int64
 		err = s.DueAfter(ctx, c, after, limit-len(items), func(it *Item) { ids, after = append(ids, it.ID), it.ID })
 		if err != nil || len(ids) == 0 {
 			break
 		}
-		parts, failure := apart.Each(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]Item, error) {
+		parts, failure := stuckrows.Each(ctx, s.db, ids, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]Item, error) {
 			return s.on(db).Claim(ctx, c, ids)
 		})
 		items = append(items, slices.Concat(parts...)...)

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // Reported is an item that a provider's error report names.
@@ -130,7 +130,7 @@ SELECT id, identity FROM weir.packed_by_identity($1)
 	if err != nil {
 		return nil, err
 	}
-	parts, err := apart.Each(ctx, db, items, func(n named) int64 { return n.id }, func(db DB, items []named) ([]int64, error) {
+	parts, err := stuckrows.Each(ctx, db, items, func(n named) int64 { return n.id }, func(db DB, items []named) ([]int64, error) {
 		found, err := lockReported(ctx, db, from, column(items, func(n *named) [32]byte { return n.Identity }))
 		if err != nil {
 			return nil, err
@@ -138,7 +138,7 @@ SELECT id, identity FROM weir.packed_by_identity($1)
 		found = slices.DeleteFunc(found, func(r Reported) bool { return r.State != Accepted })
 		ids, err := NewStore(db, DefaultPolicy()).Report(ctx, from, column(items, func(n *named) Refusal { return n.Refusal }))
 		if err == nil && len(ids) != len(found) {
-			err = apart.ErrUnchanged
+			err = stuckrows.ErrUnchanged
 		}
 		return ids, err
 	})

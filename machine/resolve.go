@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // These transitions resolve what a delivery has left open: the provider's records confirm or reject accepted items (T7,
@@ -40,7 +40,7 @@ func (s *Store) Confirm(ctx context.Context, claims []Ref) ([]int64, error) {
 	return append(confirmed, packed...), err
 }
 
-// ConfirmEach is Confirm, but returns apart.ErrUnchanged if it has skipped an item that is still accepted under its claim.
+// ConfirmEach is Confirm, but returns stuckrows.ErrUnchanged if it has skipped an item that is still accepted under its claim.
 func (s *Store) ConfirmEach(ctx context.Context, claims []Ref) ([]int64, error) {
 	confirmed, err := s.Confirm(ctx, claims)
 	if err != nil || len(confirmed) == len(claims) {
@@ -54,7 +54,7 @@ SELECT d.id
  WHERE d.lease_token = s.token
    AND d.state = 'accepted'`, ids, tokens)
 	if len(skipped) > 0 {
-		err = fetch.Wrap("confirm", apart.ErrUnchanged)
+		err = fetch.Wrap("confirm", stuckrows.ErrUnchanged)
 	}
 	return confirmed, err
 }
@@ -159,7 +159,7 @@ WITH named AS MATERIALIZED (
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END,
            provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL + `
-                               THEN '` + doubt.PerhapsDuplicate + `' END
+                               THEN '` + lostcommits.PerhapsDuplicate + `' END
       FROM named n
      WHERE d.id = ANY (ARRAY[n.id])
        AND d.lease_token = n.token

@@ -20,7 +20,7 @@ type Acceptance struct {
 	ProviderRef string // the provider's name for it, or ""; cut to one line of 255 characters
 	// Duplicate reports that the provider already had the item. provider_ref then begins with the word duplicate.
 	Duplicate bool
-	// New reports that the provider has said that it didn't. Otherwise the item may be in doubt: see doubt.SQL.
+	// New reports that the provider has said that it didn't. Otherwise the item may be in doubt: see lostcommits.SQL.
 	New bool
 }
 

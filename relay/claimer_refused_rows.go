@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
@@ -100,7 +100,7 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 		return items, err
 	})
 	if failure == nil {
-		failure = apart.ErrUnchanged
+		failure = stuckrows.ErrUnchanged
 	}
 	var left []due.Wake
 	err := c.due.ReadDue(ctx, store, missing, func(_ *machine.Item, w due.Wake) { left = append(left, w) })
@@ -115,7 +115,7 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 	if err != nil {
 		return got, err
 	}
-	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, apart.ErrUnchanged)
+	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, stuckrows.ErrUnchanged)
 	switch {
 	case failedAgain && left[0].ID > c.sieving.newestClaimed: // nothing shows that the claim of any other item would work
 		c.sieving.newestIsRefused = true

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -242,7 +242,7 @@ func (s *settler) tryWrite(ctx context.Context, store *machine.Store, batch []se
 	}
 	s.home.Suspect()
 	if failure == nil {
-		failure = apart.ErrUnchanged
+		failure = stuckrows.ErrUnchanged
 	}
 	return left, failure, nil
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
@@ -57,7 +57,7 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 }
 
 // tryPart writes a part of the sieve once, and returns the outcomes that still wait, and why.
-func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience apart.Patience) (left []settlement, failure error) {
+func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience stuckrows.Patience) (left []settlement, failure error) {
 	if len(batch) == 0 {
 		return nil, nil
 	}
@@ -75,7 +75,7 @@ func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []set
 func (s *settler) renewLeases(ctx context.Context, store *machine.Store, refused []settlement) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
-	patience := apart.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
+	patience := stuckrows.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
 	// If this is refused too, so is most likely another relay's claim.
 	_ = store.Try(ctx, patience.Statement, patience.Lock, func(inTransaction *machine.Store) error {
 		return inTransaction.Renew(ctx, claims(refused), s.store.Policy().Lease+2*sieve.LongestPause)

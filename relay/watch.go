@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/server"
-	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/presence"
 	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
@@ -217,7 +217,7 @@ func (r *Relay) itemLag(ctx context.Context, l *lane, seen machine.Survey) time.
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check/3)
 	defer cancel()
-	lag, err := waits.Lag(ctx, r.config.Pool, l.name, seen.First[l.name])
+	lag, err := onpurpose.Lag(ctx, r.config.Pool, l.name, seen.First[l.name])
 	if err != nil {
 		l.log.Debug("held items count as lag", "error", err)
 		return oldest

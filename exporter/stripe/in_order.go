@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/waits"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -48,7 +48,7 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 	if !e.keepsOrder(item, ev) {
 		return nil
 	}
-	level := waits.Level{Item: item, Customer: ev.Customer, Meter: ev.Meter, At: time.Unix(ev.Timestamp, 0)}
+	level := onpurpose.Level{Item: item, Customer: ev.Customer, Meter: ev.Meter, At: time.Unix(ev.Timestamp, 0)}
 	for name, feature := range e.cfg.Mapping.Features {
 		if feature.Meter == ev.Meter {
 			level.Features = append(level.Features, name)
@@ -60,7 +60,7 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 	case <-ctx.Done():
 		return postpone("order_unread", "no time left to look for an earlier item of its customer and meter", 0)
 	}
-	earlier, err := waits.OpenBefore(ctx, e.order.db, level)
+	earlier, err := onpurpose.OpenBefore(ctx, e.order.db, level)
 	if err != nil {
 		return postpone("order_unread", err.Error(), 0)
 	}

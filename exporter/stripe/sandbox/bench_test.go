@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // discard is a ResponseWriter that costs nothing.
@@ -60,7 +60,7 @@ func BenchmarkEventV1(b *testing.B) {
 // BenchmarkStream is the handler alone, in batches of 100.
 func BenchmarkStream(b *testing.B) {
 	s := New(Config{Start: noon, Meters: []Meter{tokens}})
-	token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+	token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 	h := s.StreamHandler()
 	b.ReportAllocs()
 	for i := 0; i < b.N; i++ {

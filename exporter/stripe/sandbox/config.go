@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Config describes the Stripe that a Sandbox imitates. The zero value is usable: no meters, all customers cus_*, the
@@ -186,7 +186,7 @@ func (s *Sandbox) Seed(seed Seed) error {
 	now := s.Now()
 	for _, live := range []bool{false, true} {
 		in := func(account string) *account {
-			return s.account(ledger.Scope{Account: cmp.Or(account, DefaultAccount), Live: live})
+			return s.account(metering.Scope{Account: cmp.Or(account, DefaultAccount), Live: live})
 		}
 		for _, m := range seed.Meters {
 			if !m.Mode.Includes(live) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // kept holds the sandbox's responses by Idempotency-Key, for one account and mode.
@@ -30,7 +30,7 @@ type fingerprint struct{ a, b uint64 }
 type saved struct {
 	params  uint64 // hash of path, query and body
 	number  uint64 // of the first request
-	event   *ledger.Event
+	event   *metering.Event
 	at      int32 // seconds since kept.born
 	pending bool  // still in progress
 }

@@ -11,7 +11,7 @@ import (
 	v1 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v1"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // invoicingEndpoints returns the endpoints of prices, subscriptions, invoices and their events, by pattern.
@@ -97,7 +97,7 @@ func (s *Sandbox) Reads() int {
 // ClosePeriod moves the clock past the end of every subscription's current period, and finalizes the invoices.
 func (s *Sandbox) ClosePeriod() {
 	for _, k := range s.keys { // an account, with Config.Subscribed, otherwise exists only after its first request
-		s.account(ledger.Scope{Account: k.Account, Live: strings.Contains(k.Secret, "_live_")})
+		s.account(metering.Scope{Account: k.Account, Live: strings.Contains(k.Secret, "_live_")})
 	}
 	times := []time.Time{s.Now()}
 	for _, a := range s.allAccounts() {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Key is an API key that the sandbox accepts. Its prefix decides mode and kind: sk_live_, sk_test_, rk_live_, rk_test_.
@@ -88,7 +88,7 @@ func (s *Sandbox) authenticate(r *http.Request, session bool) (*account, *wire.R
 		}
 		return nil, refuseKey(http.StatusForbidden, code, "The provided key '%s' does not have the required permissions for this endpoint.%s", redact(secret), hint)
 	}
-	scope := ledger.Scope{Account: key.Account, Live: key.live()}
+	scope := metering.Scope{Account: key.Account, Live: key.live()}
 	if connected := r.Header.Get("Stripe-Account"); connected != "" && connected != scope.Account {
 		if !s.connects(connected) {
 			return nil, refuseKey(http.StatusForbidden, "account_invalid", "The provided key '%s' does not have access to account '%s' "+

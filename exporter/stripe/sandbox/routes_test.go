@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Each route recognises its own repeats. Whether it also knows the other's identifiers is a switch.
@@ -26,7 +26,7 @@ func TestRepeatsAcrossRoutes(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint("separate ", tc.separate, tc.sent), func(t *testing.T) {
 			s, server := start(t, Config{Behaviour: Behaviour{SeparateRoutes: tc.separate}})
-			token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+			token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 			for _, route := range tc.sent {
 				if route == stream {
 					if err := client(server.URL, token).V2BillingMeterEventStreams.Create(t.Context(), batch(0, 1)); err != nil {
@@ -59,7 +59,7 @@ func TestRefusedRequestCountsForItsRoute(t *testing.T) {
 	if e, _ := s.Entry("id0"); e.Route != "" || e.BothRoutes {
 		t.Errorf("after the refusal: %+v", e)
 	}
-	token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+	token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 	if err := client(server.URL, token).V2BillingMeterEventStreams.Create(t.Context(), batch(0, 1)); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Sandbox imitates Stripe. It is safe for concurrent use.
@@ -26,7 +26,7 @@ type Sandbox struct {
 	number  atomic.Uint64 // of the latest request
 
 	accountsMu sync.RWMutex
-	accounts   map[ledger.Scope]*account
+	accounts   map[metering.Scope]*account
 	started    time.Time // at the last Reset
 
 	sessions v2.Sessions
@@ -40,7 +40,7 @@ type Sandbox struct {
 }
 
 // account returns the account of a scope. It creates it on first use.
-func (s *Sandbox) account(scope ledger.Scope) *account {
+func (s *Sandbox) account(scope metering.Scope) *account {
 	s.accountsMu.RLock()
 	a := s.accounts[scope]
 	s.accountsMu.RUnlock()
@@ -70,7 +70,7 @@ func (s *Sandbox) Close() { s.closing.Do(func() { close(s.closed) }) }
 // account is one account in one mode: what exists there, and the state that its calls share. Each part has its own
 // lock.
 type account struct {
-	*ledger.World
+	*metering.World
 	books    *invoicing.Books
 	plan     invoicing.Plan // guarded by books
 	reads    atomic.Int64   // GET requests
@@ -81,13 +81,13 @@ type account struct {
 	responseTime time.Duration
 }
 
-func newAccount(scope ledger.Scope, cfg *Config, now time.Time) *account {
-	rules := ledger.Rules{
+func newAccount(scope metering.Scope, cfg *Config, now time.Time) *account {
+	rules := metering.Rules{
 		AnyCustomer:      cfg.impliesCustomer,
 		UniquenessWindow: cfg.UniquenessWindow, ProcessingDelay: cfg.ProcessingDelay,
 		ReportInterval: cfg.ReportInterval, ReportSamples: cfg.ReportSamples, Behaviour: cfg.Behaviour,
 	}
-	world := ledger.NewWorld(scope, rules, Seed{Meters: cfg.Meters, Customers: cfg.Customers}, now)
+	world := metering.NewWorld(scope, rules, Seed{Meters: cfg.Meters, Customers: cfg.Customers}, now)
 	return &account{
 		World:    world,
 		books:    invoicing.NewBooks(world, cfg.Invoicing),

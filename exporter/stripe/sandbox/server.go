@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Handler serves the sandbox: the API (api.stripe.com), the stream (at its path, or for host names meter-events.*) and
@@ -46,7 +46,7 @@ func New(cfg Config) *Sandbox {
 // faults to the configured ones, sets the clock to its start, and ends Down.
 func (s *Sandbox) Reset() {
 	s.accountsMu.Lock()
-	s.accounts = map[ledger.Scope]*account{}
+	s.accounts = map[metering.Scope]*account{}
 	s.started = cmp.Or(s.cfg.Start, s.clock.base())
 	s.accountsMu.Unlock()
 	s.sessions.Clear()

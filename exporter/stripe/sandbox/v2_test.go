@@ -14,7 +14,7 @@ import (
 	stripe "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 func usageV2(identifier, customer, value string) *stripe.V2BillingMeterEventCreateParams {
@@ -143,7 +143,7 @@ func TestStream(t *testing.T) {
 
 func TestStreamHostName(t *testing.T) {
 	s, server := start(t, Config{})
-	token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+	token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 	for path, want := range map[string]int{streamPath: 200, "/v1/billing/meters": 401} {
 		req, _ := http.NewRequest(http.MethodPost, server.URL+path, strings.NewReader(`{"events":[{"event_name":"tokens","payload":{"stripe_customer_id":"cus_1","value":"1"}}]}`))
 		req.Host = "meter-events.stripe.com"
@@ -172,7 +172,7 @@ func TestStreamDuplicates(t *testing.T) {
 	} {
 		t.Run(string(tc.rule), func(t *testing.T) {
 			s, server := start(t, Config{Behaviour: Behaviour{StreamDuplicates: tc.rule}})
-			token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+			token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 			sc := client(server.URL, token)
 			for range 2 {
 				if err := sc.V2BillingMeterEventStreams.Create(t.Context(), batch(0, 1)); err != nil {
@@ -185,7 +185,7 @@ func TestStreamDuplicates(t *testing.T) {
 			if err := s.Publish(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got := len(s.account(ledger.Scope{Account: DefaultAccount, Live: true}).Reports(s.Now())); got != tc.report {
+			if got := len(s.account(metering.Scope{Account: DefaultAccount, Live: true}).Reports(s.Now())); got != tc.report {
 				t.Errorf("%d error reports, want %d", got, tc.report)
 			}
 		})
@@ -194,7 +194,7 @@ func TestStreamDuplicates(t *testing.T) {
 
 func TestV2Validation(t *testing.T) {
 	s, server := start(t, Config{Behaviour: Behaviour{StreamLiveOnly: true}})
-	token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+	token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 	for _, tc := range []struct{ name, path, body, param string }{
 		{"not JSON", "meter_events", `event_name=tokens`, ""},
 		{"unknown member", "meter_events", `{"event_name":"tokens","colour":"red"}`, "colour"},
@@ -218,7 +218,7 @@ func TestV2Validation(t *testing.T) {
 
 func TestStreamReportsWhatIsMalformed(t *testing.T) {
 	s, server := start(t, Config{})
-	token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+	token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 	body := `{"events":[{"event_name":"tokens"},{"identifier":"a"},{"event_name":"tokens","identifier":"ok","payload":{"stripe_customer_id":"cus_1","value":"1"}}]}`
 	if resp := post(t, server.URL+streamPath, body, http.Header{"Authorization": {"Bearer " + token}}); resp.StatusCode != 200 {
 		t.Fatal(resp.Status)
@@ -227,7 +227,7 @@ func TestStreamReportsWhatIsMalformed(t *testing.T) {
 		t.Fatal(answer)
 	}
 	meters := map[string]int{}
-	for _, r := range s.account(ledger.Scope{Account: DefaultAccount, Live: true}).Reports(s.Now()) {
+	for _, r := range s.account(metering.Scope{Account: DefaultAccount, Live: true}).Reports(s.Now()) {
 		meters[r.Meter]++
 	}
 	if want := map[string]int{"mtr_tokens": 1, "": 1}; !maps.Equal(meters, want) {
@@ -254,7 +254,7 @@ func TestStreamSwitches(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			s, server := start(t, Config{Behaviour: tc.behaviour, IdempotencyWindow: 48 * time.Hour})
 			for range 2 {
-				token, _ := s.sessions.Open(ledger.Scope{Account: DefaultAccount, Live: true}, s.Now())
+				token, _ := s.sessions.Open(metering.Scope{Account: DefaultAccount, Live: true}, s.Now())
 				resp := post(t, server.URL+streamPath, tc.body, http.Header{"Authorization": {"Bearer " + token}, "Idempotency-Key": {"k"}})
 				if resp.StatusCode != tc.status {
 					t.Errorf("got %s, want %d", resp.Status, tc.status)

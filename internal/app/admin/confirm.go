@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/holds"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -28,8 +28,8 @@ type Applied struct {
 	*action.Act
 	Repeated bool `json:"repeated"` // it was finished before, and this is the result of then
 
-	Standing []holds.Standing `json:"standing_holds,omitempty"` // that have begun or ended
-	Besides  int              `json:"besides,omitempty"`        // their items that came after the preview, and were moved too
+	Standing []tenanthold.Standing `json:"standing_holds,omitempty"` // that have begun or ended
+	Besides  int                   `json:"besides,omitempty"`        // their items that came after the preview, and were moved too
 	// Producers were still open when the holds had ended. Their items may stay held.
 	Producers int `json:"open_producers,omitempty"`
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/holds"
+	"github.com/weir-relay/weir/internal/core/tenanthold"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -92,9 +92,9 @@ func (d *draft) ofItems(ctx context.Context) error {
 			return err
 		}
 	}
-	var standing []holds.Standing
+	var standing []tenanthold.Standing
 	if act == Requeue {
-		if standing, err = holds.Read(ctx, d.db); err != nil {
+		if standing, err = tenanthold.Read(ctx, d.db); err != nil {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 			d.originals = append(d.originals, originalOf(r))
 		case act == Recover:
 			result.follow(r, proven[r.ID])
-		case slices.ContainsFunc(standing, func(h holds.Standing) bool { return h.Covers(r) }):
+		case slices.ContainsFunc(standing, func(h tenanthold.Standing) bool { return h.Covers(r) }):
 			result.Problem = "its tenant has a standing hold: run weir release first"
 		case act == Requeue:
 			result.Problem = d.causes.check(ctx, r)

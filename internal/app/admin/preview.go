@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/holds"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/tenanthold"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -59,7 +59,7 @@ type Preview struct {
 
 	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend
 
-	Standing []holds.Standing `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
+	Standing []tenanthold.Standing `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
 
 	Skipped int              `json:"skipped,omitempty"` // requests for evidence that MaxRequests didn't allow
 	Broken  map[string]error `json:"-"`                 // why the provider gave only some evidence, by lane

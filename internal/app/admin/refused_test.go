@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // An action moves every item that the database lets it move, and says why it left the others.
@@ -40,7 +40,7 @@ CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON weir.deliveries INITIALLY DEFERRE
 				}
 			}
 			d.has(`SELECT count(DISTINCT item_id) FROM weir.operations`, "(36)")
-			if refused, err := apart.Refused(t.Context(), d); err != nil || len(refused) == 0 || !strings.Contains(refused[0], "item 2: ") {
+			if refused, err := stuckrows.Refused(t.Context(), d); err != nil || len(refused) == 0 || !strings.Contains(refused[0], "item 2: ") {
 				t.Errorf("weir doctor would find %q, %v", refused, err)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -131,7 +131,7 @@ func TestMessagesInDoubtHideNoUsage(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	s := afterSwitchover(t, map[string]string{"events": "remove: never", "usage": "bills: true"})
-	s.enqueue("events", 3, doubt.Most+2)
+	s.enqueue("events", 3, lostcommits.Most+2)
 	s.db.Exec(t, `SET LOCAL session_replication_role = replica;
 UPDATE weir.deliveries
    SET state = 'accepted', accepted_at = now(), provider_ref = 'duplicate?'

@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	cutovers "github.com/weir-relay/weir/internal/app/feature/cutover"
+	cutovers "github.com/weir-relay/weir/internal/app/feature/switching"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"

@@ -5,11 +5,11 @@ import (
 	"github.com/weir-relay/weir/internal/app/feature/apptest"
 	"github.com/weir-relay/weir/internal/app/feature/bills"
 	"github.com/weir-relay/weir/internal/app/feature/cleanup"
-	"github.com/weir-relay/weir/internal/app/feature/cutover"
 	"github.com/weir-relay/weir/internal/app/feature/items"
 	"github.com/weir-relay/weir/internal/app/feature/load"
 	"github.com/weir-relay/weir/internal/app/feature/setup"
 	"github.com/weir-relay/weir/internal/app/feature/status"
+	"github.com/weir-relay/weir/internal/app/feature/switching"
 	"github.com/weir-relay/weir/internal/app/feature/trial"
 	"github.com/weir-relay/weir/internal/app/feature/usage"
 	"github.com/weir-relay/weir/internal/app/kit"
@@ -21,7 +21,7 @@ func All() []kit.Feature {
 		apptest.Feature(),
 		bills.Feature(),
 		cleanup.Feature(),
-		cutover.Feature(),
+		switching.Feature(),
 		items.Feature(),
 		load.Feature(),
 		setup.Feature(),

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -24,7 +24,7 @@ const (
 
 // fromItemSQL is the first $4 open items of lane $1, from the id $3 on.
 const fromItemSQL = `
-SELECT d.id, starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits, ` + waits.OnPurposeSQL + ` AS held
+SELECT d.id, starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits, ` + onpurpose.OnPurposeSQL + ` AS held
   FROM weir.deliveries d
  WHERE d.open AND (d.exporter, d.id) >= ($1::text, $3::bigint) AND d.exporter <= $1::text
  ORDER BY d.exporter, d.id

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/core/waits"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -260,7 +260,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
         LIMIT 1) u ON true
   LEFT JOIN LATERAL (
        SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') AS awaits_sums,
-              starts_with(d.last_error, '` + waits.TwoSubscriptions + `:') AND ` + waits.OnPurposeSQL + ` AS doubled,
+              starts_with(d.last_error, '` + onpurpose.TwoSubscriptions + `:') AND ` + onpurpose.OnPurposeSQL + ` AS doubled,
               d.streamed AND d.first_attempt_at IS NOT NULL AS streamed
          FROM weir.deliveries d
         WHERE d.id = u.id

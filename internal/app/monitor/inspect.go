@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -67,7 +67,7 @@ func (in *Inspection) Add(code string, l health.Level, fix, format string, args 
 
 // checkLocked and checkRefused look for single items that can't be changed. The relays report those that they can't claim or settle.
 func checkLocked(ctx context.Context, in *Inspection) error {
-	locked, err := apart.LockedRows(ctx, in.DB)
+	locked, err := stuckrows.LockedRows(ctx, in.DB)
 	for _, row := range locked {
 		in.Add("row.locked", health.Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
 	}
@@ -75,7 +75,7 @@ func checkLocked(ctx context.Context, in *Inspection) error {
 }
 
 func checkRefused(ctx context.Context, in *Inspection) error {
-	refused, err := apart.Refused(ctx, in.DB)
+	refused, err := stuckrows.Refused(ctx, in.DB)
 	for _, text := range refused {
 		in.Add("row.refused", health.Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/allowance"
-	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -21,7 +21,7 @@ const uncorrectedSQL = `
 WITH hours AS MATERIALIZED (
     SELECT DISTINCT o.payload ->> 'customer' AS customer, o.payload ->> 'meter' AS meter,
            date_trunc('hour', (o.payload ->> 'timestamp')::timestamptz, 'UTC') AS hour
-      FROM (SELECT d.id FROM weir.deliveries d WHERE d.exporter = $1 AND ` + doubt.SQL + ` ORDER BY d.id LIMIT $2) d
+      FROM (SELECT d.id FROM weir.deliveries d WHERE d.exporter = $1 AND ` + lostcommits.SQL + ` ORDER BY d.id LIMIT $2) d
      CROSS JOIN LATERAL (SELECT * FROM weir.outbox WHERE id = d.id LIMIT 1) o
      WHERE o.subject_kind = '` + ledger.Window + `'
        AND o.payload ->> 'timestamp' LIKE '____-__-__T__:__:__Z'
@@ -57,7 +57,7 @@ type uncorrected struct {
 func (in *Inspection) correctionForecast(ctx context.Context, lane string) (_ string, byRelays bool, _ error) {
 	var hours uncorrected
 	interval := in.Settings.Reconcile.Interval.Seconds()
-	rows := fetch.Rows(ctx, in.DB, "read the hours in doubt", uncorrectedSQL, lane, doubt.Most, interval)
+	rows := fetch.Rows(ctx, in.DB, "read the hours in doubt", uncorrectedSQL, lane, lostcommits.Most, interval)
 	if err := rows.One(&hours.series, &hours.from, &hours.to, &hours.now, &hours.left); err != nil {
 		return "", false, err
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -39,7 +39,7 @@ func checkInDoubt(ctx context.Context, in *Inspection) error {
 // itemsInDoubt looks for items that the destination may have from before a failover. For lanes of messages, the
 // warning of lostTimes is enough.
 func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) error {
-	all, err := doubt.Except(ctx, in.DB, lanes.MessageLanes())
+	all, err := lostcommits.Except(ctx, in.DB, lanes.MessageLanes())
 	if err != nil || len(all) == 0 {
 		return err
 	}
@@ -47,7 +47,7 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 	counted := int64(0)
 	for _, d := range all {
 		items, ids := units.Plural(d.Items, "item"), strings.ReplaceAll(strings.Trim(fmt.Sprint(d.First), "[]"), " ", ", ")
-		if counted += d.Items; counted == doubt.Most {
+		if counted += d.Items; counted == lostcommits.Most {
 			items = "at least " + items
 		}
 		if d.Items > int64(len(d.First)) {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 )
 
 // lostTime is a time of which this database may lack commits.
@@ -29,7 +29,7 @@ SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) AND (uppe
 
 // lostTimes gives one warning for each recent failover or restore, and a note for a switchover that has lost nothing.
 func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error {
-	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, doubt.LostTimeNotice.Seconds())
+	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
 	namesSlot := in.Settings.Replication.Enabled
 	for _, lost := range recent {
 		level := health.Warn
@@ -48,7 +48,7 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 	if err != nil || !namesSlot {
 		return err
 	}
-	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, doubt.LostTimeNotice.Seconds())
+	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, lostcommits.LostTimeNotice.Seconds())
 	if switched != nil {
 		in.Add("slot.former_primary", health.Info, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
 			inUTC(*switched), in.formerSlot()).Since = switched
@@ -93,7 +93,7 @@ func (l lostTime) advice(lanes purpose.Lanes) string {
 			break
 		}
 	}
-	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(doubt.LostTimeNotice))+".")
+	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(lostcommits.LostTimeNotice))+".")
 	return strings.Join(sentences, " ")
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -145,7 +145,7 @@ SELECT (SELECT at FROM latest) AS audited,
        ` + firstAcceptedSQL + ` AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM resent p
-              WHERE (SELECT d.state = 'accepted' AND ` + doubt.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
+              WHERE (SELECT d.state = 'accepted' AND ` + lostcommits.RepeatedSQL + ` IS NOT TRUE FROM weir.deliveries d
                       WHERE d.id = p.item_id AND d.exporter <> ALL ($4::text[]))
               UNION
              SELECT d.id

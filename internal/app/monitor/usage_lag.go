@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/waits"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -50,7 +50,7 @@ WITH early_meters AS MATERIALIZED (
     SELECT coalesce(w.destination ->> 'lane', (SELECT exporter FROM early_meters m WHERE m.meter = w.meter)), w.due_since, w.locked
       FROM unsent w
      WHERE w.due_since < now()
-       AND (SELECT attention OR ` + waits.OnPurposeSQL + ` FROM weir.deliveries d WHERE d.id = w.latest_item) IS NOT TRUE
+       AND (SELECT attention OR ` + onpurpose.OnPurposeSQL + ` FROM weir.deliveries d WHERE d.id = w.latest_item) IS NOT TRUE
      UNION ALL
     SELECT m.exporter, strays.since, true
       FROM early_meters m, weir.cursors c,

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/lab/loopback"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 func TestMain(m *testing.M) {
@@ -286,8 +286,8 @@ func TestEverythingHolds(t *testing.T) {
 		"Stripe's rate limits":    {config: sandbox.Config{Limits: sandbox.StripeLimits()}},
 		"server errors":           every(3, fault.Fail, fault.After),
 		"lock timeouts":           every(2, fault.LockTimeout, fault.Before),
-		"customer refused":        behaves(sandbox.Behaviour{UnknownCustomer: ledger.Sync}),
-		"repeats reported":        behaves(sandbox.Behaviour{StreamDuplicates: ledger.ReportDuplicates}),
+		"customer refused":        behaves(sandbox.Behaviour{UnknownCustomer: metering.Sync}),
+		"repeats reported":        behaves(sandbox.Behaviour{StreamDuplicates: metering.ReportDuplicates}),
 		"future in other words":   {tamper: changeReplies("cannot be more than 5 minutes in the future", "is too early")},
 		"new meter refuses":       {tamper: during(time.Minute, answerInstead(events, "", refusal("No active meter found")))},
 		"new meter drops":         {tamper: during(30*time.Second, dropsSilently)},
@@ -381,9 +381,9 @@ func TestEachAssumptionBroken(t *testing.T) {
 			scene:  scene{tamper: byTimestamp(0, 5*time.Minute, answerInstead(events, "", refusal("Too early")))},
 			differ: "near_future",
 		},
-		"future accepted":    {scene: behaves(sandbox.Behaviour{TimestampTooNew: ledger.Async}), differ: "future"},
-		"old usage accepted": {scene: behaves(sandbox.Behaviour{TimestampTooOld: ledger.Async}), differ: "too_old"},
-		"any meter accepted": {scene: behaves(sandbox.Behaviour{UnknownMeter: ledger.Async}), differ: "unknown_meter"},
+		"future accepted":    {scene: behaves(sandbox.Behaviour{TimestampTooNew: metering.Async}), differ: "future"},
+		"old usage accepted": {scene: behaves(sandbox.Behaviour{TimestampTooOld: metering.Async}), differ: "too_old"},
+		"any meter accepted": {scene: behaves(sandbox.Behaviour{UnknownMeter: metering.Async}), differ: "unknown_meter"},
 		"no reports": {
 			scene:  scene{tamper: answerInstead(reports, "", answer{status: 200, body: `{"data": []}`})},
 			differ: "unknown_customer stream_report", unchecked: "stream_zero",
@@ -398,7 +398,7 @@ func TestEachAssumptionBroken(t *testing.T) {
 			differ: "stream", unchecked: ofStream,
 		},
 		"stream bills repeats": {
-			scene:  behaves(sandbox.Behaviour{StreamDuplicates: ledger.BillDuplicates}),
+			scene:  behaves(sandbox.Behaviour{StreamDuplicates: metering.BillDuplicates}),
 			differ: "stream_repeat", unchecked: "stream_after_single",
 		},
 		"routes kept apart":        {scene: behaves(apart), differ: "stream_after_single"},

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -145,17 +145,17 @@ func MoveShown(ctx context.Context, tx pgx.Tx, token string, digests []string, m
 		same []machine.Recovery
 		left []LeftItem
 	}
-	parts, err := apart.Each(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db machine.DB, shown []Shown) (r result, err error) {
+	parts, err := stuckrows.Each(ctx, tx, shown, func(s Shown) int64 { return s.ID }, func(db machine.DB, shown []Shown) (r result, err error) {
 		if r.same, r.left, err = lockShown(ctx, db, shown); err != nil {
 			return r, err
 		}
 		ids, err := move(db, r.same)
 		if err == nil && len(ids) != len(r.same) {
-			err = apart.ErrUnchanged
+			err = stuckrows.ErrUnchanged
 		}
 		return r, err
 	})
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	if err := refused.Keep(err); err != nil {
 		return nil, nil, err
 	}

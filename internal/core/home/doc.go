@@ -41,7 +41,7 @@
 // An item isn't in doubt if the destination says that its identifier is new. Only NATS and Stripe do, and Stripe's
 // event stream doesn't. An item in doubt has a provider_ref that begins with duplicate, and retention keeps it. The
 // same goes for an uncertain item that weir recover accepts, or sends again without evidence. In a lane that bills
-// nothing, retention keeps it only for doubt.LostTimeNotice, and nobody is asked to confirm it.
+// nothing, retention keeps it only for lostcommits.LostTimeNotice, and nobody is asked to confirm it.
 //
 // Package internal/engine/verify/reconcile/internal/repair says when relays bill an hour's difference by themselves, and what stops them.
 //

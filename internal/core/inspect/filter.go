@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -184,7 +184,7 @@ func (f *Filter) selection() (s selection) {
 		condition{f.IDs != nil, f.IDs, `d.id = ANY ($)`, ``, withIDs(`$::bigint[]`)},
 		condition{len(f.States) > 0, f.States, `d.state = ANY ($::text[])`, `a.state = ANY ($::text[])`, someIf(f.statesOfPack())},
 		condition{f.Expired, true, `$ AND d.state = 'leased' AND d.lease_expires_at < clock_timestamp()`, ``, packCondition{}},
-		condition{f.InDoubt, true, `$ AND ` + doubt.SQL, ``, packCondition{}},
+		condition{f.InDoubt, true, `$ AND ` + lostcommits.SQL, ``, packCondition{}},
 	) {
 		if c.set {
 			add(c)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -35,7 +35,7 @@ SELECT d.id
   FROM weir.deliveries d
  WHERE d.attention
    AND d.state = 'uncertain'
-   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND ` + doubt.BasisSQL + ` = 'risk')`
+   AND EXISTS (SELECT FROM weir.operations p WHERE p.item_id = d.id AND p.action = 'recover' AND ` + lostcommits.BasisSQL + ` = 'risk')`
 
 // Risked returns the uncertain items that were recovered with machine.RiskAccepted before. They may have arrived
 // earlier than their first_attempt_at says.

@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -32,7 +32,7 @@ SELECT d.id, d.state, d.lease_token, d.first_attempt_at, d.accepted_at, d.cleare
        CASE d.abandoned_by WHEN 'weir' THEN d.abandon_reason ELSE '' END,
        CASE WHEN %t THEN greatest(d.next_attempt_at, (SELECT h.since FROM weir.home h WHERE h.one)) END,
        (d.state = 'rejected' AND d.from_state = 'leased' AND d.attempts <= 1) IS TRUE,
-       (` + doubt.RepeatedSQL + ` OR starts_with(d.provider_ref, 'duplicate? duplicate')) IS TRUE,
+       (` + lostcommits.RepeatedSQL + ` OR starts_with(d.provider_ref, 'duplicate? duplicate')) IS TRUE,
        o.inserted_at, o.tenant_key, o.exporter, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
        o.mapping_version, o.identity, o.payload, ` + machine.FeatureRuleSQL + `, ` + machine.GuessedMeterSQL + `,
        %t AND (coalesce(d.accepted_at - d.first_attempt_at > interval '23 hours', false) OR EXISTS (
@@ -127,7 +127,7 @@ var (
    AND d.attention
    AND (d.state = 'uncertain' OR d.state = 'rejected' AND d.first_attempt_at IS NOT NULL)
  ORDER BY d.id`}
-	InDoubt = Selection{name: "items of a lost history", from: laneSQL + ` AND ` + doubt.SQL}
+	InDoubt = Selection{name: "items of a lost history", from: laneSQL + ` AND ` + lostcommits.SQL}
 )
 
 // Awaiting selects the items that were accepted since a time, and wait for confirmation. It uses

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 )
 
 // A tenant's row may name a customer, and leave the rest to the subscriptions. If that customer has none, or one that has
@@ -28,7 +28,7 @@ type Plan struct {
 	Customer string    `json:"customer"`
 	Since    time.Time `json:"since"`
 	Deleted  bool      `json:"deleted,omitempty"`
-	free.Kind
+	freeusage.Kind
 }
 
 // StopTakes is how long an application may go on serving a customer that it has deleted at the provider.
@@ -69,7 +69,7 @@ SELECT s.n, m.meter, m.event, min(c.tenant_key), trim_scale(sum(w.amount))
  ORDER BY 5 DESC, 1, 2`
 
 // unpricedOf returns the usage of some plans that the answers don't cover, the largest amounts first.
-func (p Part) unpricedOf(ctx context.Context, plans []Plan, answers free.Answers) (all []Unpriced, _ error) {
+func (p Part) unpricedOf(ctx context.Context, plans []Plan, answers freeusage.Answers) (all []Unpriced, _ error) {
 	if len(plans) == 0 {
 		return nil, nil
 	}
@@ -94,9 +94,9 @@ func (p Part) unpricedOf(ctx context.Context, plans []Plan, answers free.Answers
 
 // unpricedNote has the customers with the most such usage, which is read anew each time, and the totals of the others.
 type unpricedNote struct {
-	Plans   []Plan       `json:"plans"`
-	Answers free.Answers `json:"answers"`
-	Others  []Unpriced   `json:"others"`
+	Plans   []Plan            `json:"plans"`
+	Answers freeusage.Answers `json:"answers"`
+	Others  []Unpriced        `json:"others"`
 }
 
 const unpricedKind = "no_price/"
@@ -104,7 +104,7 @@ const unpricedKind = "no_price/"
 // NoteUnpriced looks for such usage among some customers. planOf returns false for one whose usage is free, as in a
 // trial. Unless they are all customers, they are added to those who are noted.
 func (p Part) NoteUnpriced(ctx context.Context, customers []string, all bool, planOf func(customer string) (Plan, bool),
-	answers free.Answers,
+	answers freeusage.Answers,
 ) error {
 	var before unpricedNote
 	if !all {

@@ -9,14 +9,14 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 )
 
 // Store is a database whose items are removed.
 type Store struct {
 	DB fetch.Writer
-	// MessageLanes are the lanes whose items bill nothing. Those in doubt stay only for doubt.LostTimeNotice, instead of
+	// MessageLanes are the lanes whose items bill nothing. Those in doubt stay only for lostcommits.LostTimeNotice, instead of
 	// until they are confirmed.
 	MessageLanes []string
 }
@@ -25,12 +25,12 @@ type Store struct {
 // whole, by its own id. Remove returns how many items it removed.
 // Keep the span small: one call is one transaction, unless that fails.
 //
-// Errors: apart.RowErrors, after the other items are removed.
+// Errors: stuckrows.RowErrors, after the other items are removed.
 func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (removed int64, err error) {
 	remove := func(db fetch.Writer, after, upTo int64) (int64, error) {
 		return fetch.Value[int64](ctx, db, "remove", RemoveSQL, append(s.retentionArgs(r, after, upTo), r.ForgetIdentities)...)
 	}
-	failure := apart.Try(ctx, s.DB, apart.Usual, func(db fetch.Writer) (err error) { removed, err = remove(db, after, upTo); return err })
+	failure := stuckrows.Try(ctx, s.DB, stuckrows.Usual, func(db fetch.Writer) (err error) { removed, err = remove(db, after, upTo); return err })
 	if failure == nil {
 		return removed, nil
 	}
@@ -38,7 +38,7 @@ func (s Store) Remove(ctx context.Context, r Retention, after, upTo int64) (remo
 	if err != nil {
 		return 0, failure
 	}
-	parts, err := apart.Each(ctx, s.DB, ids, func(id int64) int64 { return id }, func(db fetch.Writer, ids []int64) (int64, error) {
+	parts, err := stuckrows.Each(ctx, s.DB, ids, func(id int64) int64 { return id }, func(db fetch.Writer, ids []int64) (int64, error) {
 		if len(ids) == 0 {
 			return remove(db, 0, 0)
 		}
@@ -85,7 +85,7 @@ const finished = `$6 IN ('', c.exporter)
             OR $4 AND c.state = 'accepted' AND c.accepted_at < ` + cutoff + `
                AND CASE WHEN starts_with(c.provider_ref, 'duplicate')
                         THEN ` + doubtLapsed + `
-                             OR (SELECT NOT ` + doubt.SQL + ` FROM weir.deliveries d WHERE d.id = c.id)
+                             OR (SELECT NOT ` + lostcommits.SQL + ` FROM weir.deliveries d WHERE d.id = c.id)
                         ELSE true END
                AND (NOT EXISTS (SELECT FROM weir.drifts WHERE resolved_at IS NULL) -- asked once, not for each item
                     OR NOT EXISTS (SELECT FROM weir.drifts f
@@ -184,7 +184,7 @@ type Retention struct {
 func (s Store) retentionArgs(r Retention, after, bound int64) []any {
 	return []any{
 		after, bound, r.Keep.Seconds(), r.Accepted, zeronull.Timestamptz(r.At), r.Lane, r.KeepAbandoned,
-		s.MessageLanes, doubt.LostTimeNotice.Seconds(),
+		s.MessageLanes, lostcommits.LostTimeNotice.Seconds(),
 	}
 }
 
@@ -198,9 +198,9 @@ const nextIDSQL = `
 // RemoveAll is Remove for all ids, in steps of span ids. It skips gaps. If it fails, the items that it has removed stay
 // removed.
 //
-// Errors: apart.RowErrors, after the other items are removed.
+// Errors: stuckrows.RowErrors, after the other items are removed.
 func (s Store) RemoveAll(ctx context.Context, r Retention, span int64) (removed int64, err error) {
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	for last := int64(0); ; last += span {
 		first, err := fetch.Values[int64](ctx, s.DB, "remove", nextIDSQL, last)
 		if err != nil || len(first) == 0 {

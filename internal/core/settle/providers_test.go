@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // provider is a sandbox with one customer and one meter. It acts at the world's time.
@@ -40,7 +40,7 @@ func (s story) reading(bit int) bool { return s.Readings>>bit&1 == 1 }
 type stripeBooks struct {
 	*invoicing.Books
 	w      *world
-	events *ledger.World
+	events *metering.World
 	sub    *invoicing.Subscription
 	ended  []ended
 }
@@ -52,13 +52,13 @@ type ended struct {
 }
 
 func newStripe(w *world) provider {
-	meter := ledger.Meter{ID: "meter", EventName: "usage"}
+	meter := metering.Meter{ID: "meter", EventName: "usage"}
 	if w.Aggregate == "count" || w.Aggregate == "last" {
 		meter.Formula = w.Aggregate
 	}
-	seed := ledger.Seed{Meters: []ledger.Meter{meter}}
-	rules := ledger.Rules{AnyCustomer: func(string) bool { return true }, Behaviour: ledger.Behaviour{}.WithDefaults()}
-	b := &stripeBooks{w: w, events: ledger.NewWorld(ledger.Scope{}, rules, seed, w.now)}
+	seed := metering.Seed{Meters: []metering.Meter{meter}}
+	rules := metering.Rules{AnyCustomer: func(string) bool { return true }, Behaviour: metering.Behaviour{}.WithDefaults()}
+	b := &stripeBooks{w: w, events: metering.NewWorld(metering.Scope{}, rules, seed, w.now)}
 	b.Books = invoicing.NewBooks(b.events, invoicing.Rules{
 		DraftDelay: time.Duration(w.Readings&1) * 25 * time.Minute,
 		Readings:   invoicing.Readings{LastInvoiceHasGrace: w.reading(1), EmptyTrialLines: w.reading(2)},
@@ -127,8 +127,8 @@ func (b *stripeBooks) change(act string, p plan) {
 
 func (b *stripeBooks) send(id string, at time.Time, amount int64) {
 	b.At(b.w.now, nil)
-	fields := []ledger.Field{{Key: ledger.DefaultCustomerKey, Value: "customer"}, {Key: "value", Value: fmt.Sprint(amount)}}
-	in := ledger.Incoming{EventName: "usage", Identifier: id, Payload: fields, Timestamp: at.Unix(), Stamped: true}
+	fields := []metering.Field{{Key: metering.DefaultCustomerKey, Value: "customer"}, {Key: "value", Value: fmt.Sprint(amount)}}
+	in := metering.Incoming{EventName: "usage", Identifier: id, Payload: fields, Timestamp: at.Unix(), Stamped: true}
 	_, problem := b.events.Submit(&in, b.w.now, b.w.now)
 	must(problem)
 }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -29,7 +29,7 @@ func TestRefusedItemStaysAlone(t *testing.T) {
 			if n, err := remove(t, l); n != 1 || err != nil {
 				t.Errorf("want item 2 removed, got %d, %v", n, err)
 			}
-			if refused, err := apart.Refused(t.Context(), relaytest.Pool(t, db)); len(refused) > 0 || err != nil {
+			if refused, err := stuckrows.Refused(t.Context(), relaytest.Pool(t, db)); len(refused) > 0 || err != nil {
 				t.Errorf("weir doctor would still find %q, %v", refused, err)
 			}
 		})

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -63,7 +63,7 @@ type sweep struct {
 	dry     bool // it only counts
 	hurry   bool // it makes no pauses
 	removed int64
-	refused apart.RowErrors
+	refused stuckrows.RowErrors
 }
 
 // walk counts the old items behind an id, removes those that are due, and moves the id past them. It ends at the items

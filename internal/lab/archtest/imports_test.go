@@ -105,14 +105,14 @@ var bans = []ban{
 	},
 	{
 		packages: "./internal/engine/verify/reconcile/internal/rounds",
-		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/cutover ./internal/engine/verify/reconcile/internal/olditems",
+		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/reporters ./internal/engine/verify/reconcile/internal/olditems",
 		why:      "a round has the hours that it compares repaired, and package reconcile calls the other jobs",
 	},
 	{
 		packages: "./internal/engine/verify/invoice/feeds ./internal/engine/verify/invoice/verdict",
 		imports: "./... github.com/jackc/... database/sql net/http " +
 			"!./internal/engine/verify/invoice/feeds !./internal/core/settle !./internal/core/ledger " +
-			"!./internal/core/free !./internal/core/provider !./internal/base/payload !./machine",
+			"!./internal/core/freeusage !./internal/core/provider !./internal/base/payload !./machine",
 		why: "a line and its verdict are plain values, so that tests can show the verdict any invented line",
 	},
 	{
@@ -230,7 +230,7 @@ func TestBansMatch(t *testing.T) {
 		{module + "outbox/gormoutbox", module + "outbox", false},
 		{module + "internal/engine/deliver/due/arrivals", module + "exporter/kafka", true},
 		{module + "internal/engine/deliver/due/arrivals", module + "exporter", false},
-		{module + "internal/providers/stripe/sandbox/ledger", module + "internal/base/payload", true},
+		{module + "internal/providers/stripe/sandbox/metering", module + "internal/base/payload", true},
 		{module + "relay", "github.com/twmb/franz-go/pkg/kgo", true},
 		{module + "exporter/kafka", "github.com/twmb/franz-go/pkg/kgo", false},
 	} {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/machine"
 )
@@ -243,7 +243,7 @@ func (w *world) dropLeftoverSlot(ctx context.Context, former *postgres.Cluster, 
 // outliveWarning lets the warning's days pass. Retention keeps the items in doubt until its end, and no others.
 func (w *world) outliveWarning(ctx context.Context) error {
 	const (
-		onlyInDoubt = `SELECT coalesce(bool_and(` + doubt.SQL + ` IS TRUE), false) FROM weir.deliveries d`
+		onlyInDoubt = `SELECT coalesce(bool_and(` + lostcommits.SQL + ` IS TRUE), false) FROM weir.deliveries d`
 		noItems     = `SELECT count(*) = 0 FROM weir.items`
 	)
 	kept := noItems

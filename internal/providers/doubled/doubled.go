@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/waits"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -40,7 +40,7 @@ func Hold(twice Test, item *machine.Item, u Usage) *exporter.Outcome {
 		Health: exporter.NotCalled,
 		Cost:   machine.Unsent,
 		After:  machine.Jitter(min(max(waited, shortestHold), longestHold)),
-		Code:   waits.TwoSubscriptions,
+		Code:   onpurpose.TwoSubscriptions,
 		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would each bill it; it is sent once one " +
 			"is gone, and no draft invoice of theirs can take it"),
 	}

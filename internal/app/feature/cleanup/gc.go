@@ -16,10 +16,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 )
 
@@ -231,7 +231,7 @@ func remove(
 	ctx context.Context, a *kit.App, store purge.Store, r purge.Retention, before time.Time, old []Handled,
 ) (err error) {
 	done := Removal{Performed: true}
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	if done.Items, err = store.RemoveAll(ctx, r, removedSpan); refused.Keep(err) != nil {
 		return fmt.Errorf("gc: stopped after removing %s: %w", units.Plural(done.Items, "item"), err)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -63,7 +63,7 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	if places == nil {
 		return nil, nil
 	}
-	began, err := ledger.SubscribedWithin(ctx, tx, tenants, meters, dated, days)
+	began, err := imported.SubscribedWithin(ctx, tx, tenants, meters, dated, days)
 	why := map[int]string{}
 	for n, at := range began {
 		if at != nil {

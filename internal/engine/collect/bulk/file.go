@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/strict"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 )
 
 // File is an input that can be read in exactly one way.
@@ -126,7 +126,7 @@ func (f *File[T]) survey(ctx context.Context) error {
 	if err := s.settle(); err != nil || s.dateOrder.either.line == 0 {
 		return err
 	}
-	s.settled, s.spans, s.dateOrder.either = false, ledger.Spans{}, witness{} // it has dates that were read before their order was known
+	s.settled, s.spans, s.dateOrder.either = false, imported.Spans{}, witness{} // it has dates that were read before their order was known
 	return f.survey(ctx)
 }
 

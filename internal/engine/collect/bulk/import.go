@@ -18,7 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -28,7 +28,7 @@ import (
 // are left over are new, unless recorded events are left over too: then a line may be the correction of such an event,
 // and nothing is recorded. A file of refused lines is compared in the same way with what was recorded after them.
 //
-// Nothing is recorded either if a line that isn't recognised has a twin, or may have had one: see package ledger.
+// Nothing is recorded either if a line that isn't recognised has a twin, or may have had one: see package imported.
 type Import struct {
 	Name     string // "": the name of the file, or of the file whose refused lines it holds
 	Append   bool   // lines that aren't recorded are new, even if recorded lines are either missing or equal to them
@@ -45,8 +45,8 @@ type Import struct {
 	restatement *restatement // nil unless the file restates
 
 	days   dayTotals
-	ledger *ledger.Ledger
-	batch  ledger.Batch
+	ledger *imported.Ledger
+	batch  imported.Batch
 	found  []finding // by the index of the record, as far as any is recorded
 }
 
@@ -81,12 +81,12 @@ var nameless = regexp.MustCompile(`^(-|/dev/stdin|/(dev|proc/[^/]+)/fd/[0-9]+)$`
 func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Pool, origin *Origin) (err error) {
 	im.days = f.spelling.days
 	var from int64
-	if im.Name = ledger.Name(im.Name); f.refused != nil {
+	if im.Name = imported.Name(im.Name); f.refused != nil {
 		if im.Name = cmp.Or(im.Name, f.refused.Name); im.Name == f.refused.Name {
 			from, origin.Refuser = f.refused.From, f.refused.Refuser
 		}
 	} else if im.Name == "" && !nameless.MatchString(f.path) {
-		im.Name = ledger.Name(filepath.Base(f.path))
+		im.Name = imported.Name(filepath.Base(f.path))
 	}
 	if len(im.Name) > maxImportName {
 		return inputError("the name has %d bytes, at most %d fit: choose another with --name", len(im.Name), maxImportName)
@@ -98,7 +98,7 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	if origin.Name, origin.From = im.Name, from; db == nil {
 		return nil
 	}
-	im.ledger, err = ledger.Read(ctx, db, ledger.File{Name: im.Name, From: from, Refuser: origin.Refuser, Markers: slices.Concat(markers, f.dialect.Null),
+	im.ledger, err = imported.Read(ctx, db, imported.File{Name: im.Name, From: from, Refuser: origin.Refuser, Markers: slices.Concat(markers, f.dialect.Null),
 		Nulls: f.dialect.Null, Spans: f.spelling.spans, Backfill: im.Backfill, Append: im.Append})
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 // checkCase returns a Doubt if a meter that the settings lack may spell a dimension otherwise than in lower case.
 func checkCase(ctx context.Context, db *connect.Pool, c *columns) error {
 	for lower, name := range sorted.Map(c.lowered) {
-		other, err := ledger.OtherSpelling(ctx, db, lower)
+		other, err := imported.OtherSpelling(ctx, db, lower)
 		if pgerr.Is(err, "42501") { // the role may not read the meters
 			_, other, _ = strings.Cut(name, ".")
 		} else if err != nil {
@@ -194,13 +194,13 @@ func (im *Import) compare(ctx context.Context, f *File[usage.Event], db *connect
 		for i, content := range contents {
 			r := &records[i]
 			known := byID[i] != nil
-			sign := ledger.SignOf(r.Item.Value)
+			sign := imported.SignOf(r.Item.Value)
 			same := byID[i].Is(content, sign) || r.Item.ID == "" && im.ledger.Take(content, sign, r.refused)
 			if r.Err == nil && (known || r.Item.ID != "" && im.ledger.Lapsed(&r.Item)) {
 				u.ids++
 			}
 			if im.restatement != nil && !r.Item.At.Before(im.RestateFrom) {
-				im.restatement.note(r, ledger.Trace{Content: content, Sign: sign}, same, byID[i])
+				im.restatement.note(r, imported.Trace{Content: content, Sign: sign}, same, byID[i])
 			}
 			switch {
 			case r.Item.At.Before(im.RestateFrom):
@@ -323,7 +323,7 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 	for _, r := range refused {
 		o := &done[sent[r.Index]]
 		switch r.Reason {
-		case ledger.Existing:
+		case imported.Existing:
 			o.existing = true
 		case usage.Forgotten:
 			o.refused = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +

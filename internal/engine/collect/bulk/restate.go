@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 	"github.com/weir-relay/weir/usage"
 )
 
@@ -23,7 +23,7 @@ import (
 //
 // Invariant: after the import, the events of each position add up to the file's lines of that position.
 type restatement struct {
-	ledger   *ledger.Ledger
+	ledger   *imported.Ledger
 	from     time.Time // earlier usage stays as it is
 	rules    map[string]*usage.Rules
 	billable func(usage.Event) error
@@ -41,8 +41,8 @@ type eventID struct{ source, id string }
 
 // identified is a line with an id.
 type identified struct {
-	ledger.Trace
-	earlier *ledger.Trace // the version that it replaces, or nil
+	imported.Trace
+	earlier *imported.Trace // the version that it replaces, or nil
 }
 
 type positionKey struct {
@@ -71,7 +71,7 @@ func (s *restatement) add(e usage.Event, times int64) *position {
 	value, _ := decimal.NewFromString(cmp.Or(e.Value, "1")) // the event is valid
 	p.difference = p.difference.Add(value.Round(20).Mul(decimal.NewFromInt(times)))
 	if e.ID != "" {
-		e.Source = ledger.VersionSource(e.Source, s.ids[key.eventID].earlier.Version+1)
+		e.Source = imported.VersionSource(e.Source, s.ids[key.eventID].earlier.Version+1)
 	}
 	switch times {
 	case 1:
@@ -83,7 +83,7 @@ func (s *restatement) add(e usage.Event, times int64) *position {
 }
 
 // note adds a valid line. same says that it is recorded as it is, and earlier is what its id has.
-func (s *restatement) note(r *Record[usage.Event], line ledger.Trace, same bool, earlier *ledger.Trace) {
+func (s *restatement) note(r *Record[usage.Event], line imported.Trace, same bool, earlier *imported.Trace) {
 	e := r.Item
 	if s.first.IsZero() || e.At.Before(s.first) {
 		s.first = e.At
@@ -134,14 +134,14 @@ func (s *restatement) plan(ctx context.Context, db *connect.Pool, u *unknown) er
 
 // subtract takes the recorded events that the file replaces from their positions. It returns one without an id that it
 // can't replace, because its meter doesn't add up values, or nil.
-func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []ledger.Trace) (kept *usage.Event, err error) {
-	replaced := map[eventID][]ledger.Trace{{}: untaken}
+func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []imported.Trace) (kept *usage.Event, err error) {
+	replaced := map[eventID][]imported.Trace{{}: untaken}
 	for id, line := range s.ids {
 		if line.earlier != nil {
-			replaced[id] = []ledger.Trace{*line.earlier}
+			replaced[id] = []imported.Trace{*line.earlier}
 		}
 	}
-	rows, err := ledger.Find(ctx, db, slices.Concat(slices.Collect(maps.Values(replaced))...))
+	rows, err := imported.Find(ctx, db, slices.Concat(slices.Collect(maps.Values(replaced))...))
 	if pgerr.Is(err, "42501") {
 		return nil, fmt.Errorf("%w: --restate needs a role that may read weir.usage and weir.meters, such as the relay's", err)
 	} else if err != nil {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/times"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 )
 
 // spelling reads the values of a file. During the survey it notes what each value shows about how the file is written.
@@ -29,7 +29,7 @@ type spelling struct {
 	doubts             map[string]error // the first that each flag would settle
 
 	sets   dimensionSets
-	spans  ledger.Spans    // of the events
+	spans  imported.Spans  // of the events
 	days   dayTotals       // likewise
 	valued map[string]bool // by meter: whether its first line has a value
 }

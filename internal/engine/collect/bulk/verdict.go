@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/bulk/imported"
 )
 
 // unknown is what the comparison of a file with the earlier imports has left over.
@@ -18,12 +18,12 @@ type unknown struct {
 	twins, untraceable []int // those among them that may be recorded
 	reversed           []int // those that a restatement has taken back
 	earliest           int64 // the first time of those without an id, or math.MaxInt64
-	noted              ledger.Twins
+	noted              imported.Twins
 	names              []string // under which twins are recorded
 
-	ids     int        // lines with an id that are recorded, refused or forgotten
-	missing int        // recorded events that no line has
-	gap     ledger.Gap // one of those
+	ids     int          // lines with an id that are recorded, refused or forgotten
+	missing int          // recorded events that no line has
+	gap     imported.Gap // one of those
 }
 
 // verdict returns a Doubt if a line that isn't recognised may be recorded all the same.
@@ -47,7 +47,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	case u.reversed != nil:
 		return doubt("--restate has replaced or taken back these lines, so the file may be an outdated export: %s.\n"+
 			"If it is the newest, add --restate. If they are further events, import them under a --name of their own", listed(u.reversed))
-	case u.missing > 0 && u.gap.Kind != ledger.Marker && rename != "" && !corrections: // --append would confirm two doubts at once
+	case u.missing > 0 && u.gap.Kind != imported.Marker && rename != "" && !corrections: // --append would confirm two doubts at once
 		return doubt("the name %q seems wrong: the file lacks %s of that name, and these lines equal events of another: %s.\n"+
 			"%sIf it is a new file with further events, give it a --name of its own, and add --append",
 			im.Name, units.Plural(u.missing, "event"), listed(u.twins), rename)
@@ -55,7 +55,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	case u.missing > 0 && corrections:
 		return doubt("other imports of %q may have recorded a version of these lines: %s. "+corrected+
 			"If none of them is recorded in any version, add --append", im.Name, listed(u.lines))
-	case u.missing > 0 && u.gap.Kind == ledger.Marker:
+	case u.missing > 0 && u.gap.Kind == imported.Marker:
 		return doubt("release 0.2.0 has taken a text such as NULL for an event_id, and may have recorded one of these lines under it: %s. "+corrected+
 			"It has recorded the first line with each such id, and kept NULL as text in the other columns too. "+
 			"If it has imported this file, remove that line. Then add --append", listed(u.lines))
@@ -77,11 +77,11 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 }
 
 // explained says where a missing event came from.
-func explained(gap ledger.Gap) string {
+func explained(gap imported.Gap) string {
 	switch gap.Kind {
-	case ledger.Correction:
+	case imported.Correction:
 		return fmt.Sprintf("A missing event is line %d as it was corrected in an --errors file: make the same correction in this file", gap.Line)
-	case ledger.Legacy:
+	case imported.Legacy:
 		return fmt.Sprintf("A missing event is line %d as release 0.2.0 read it. If that line is unchanged, 0.2.0 misread it: it took 1.734 for a decimal, "+
 			"an empty value for 1, and NULL or spaces for text. Then --append would count it twice: write the line as it is in weir.usage", gap.Line)
 	}

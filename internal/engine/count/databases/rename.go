@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
@@ -125,7 +125,7 @@ type sent struct {
 }
 
 const sentColumnsSQL = `d.id, d.tenant_key, d.payload::text,
-       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + doubt.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END`
+       CASE WHEN d.accepted_at IS NULL THEN '3000-01-01Z' WHEN ` + lostcommits.RepeatedSQL + ` THEN d.accepted_at + interval '1 hour' ELSE d.accepted_at END`
 
 const allSentSQL = `
 SELECT decode(substr(d.identifier, 6), 'hex'), ` + sentColumnsSQL + `

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
@@ -20,7 +20,7 @@ SELECT coalesce(named[1], ''), coalesce(named[2], ''), count(*), min(d.id)
  CROSS JOIN LATERAL (SELECT subject_kind, subject_ref FROM weir.outbox WHERE id = d.id LIMIT 1) o,
        regexp_match(o.subject_ref, '^([a-z0-9_]+?)/(.+?)/\d{4}-\d\d-\d\dT') named
  WHERE d.exporter = ANY (ARRAY(SELECT DISTINCT exporter FROM weir.meters)) -- other lanes may have many for good
-   AND ` + doubt.SQL + `
+   AND ` + lostcommits.SQL + `
    AND o.subject_kind = '` + store.Kind + `'
  GROUP BY 1, 2`
 

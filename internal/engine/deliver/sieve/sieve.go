@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -31,7 +31,7 @@ const (
 	fewParts = 16
 )
 
-// Sieve has the rows of statements that have failed. It is apart.Each in steps, so that a lane goes on between
+// Sieve has the rows of statements that have failed. It is stuckrows.Each in steps, so that a lane goes on between
 // them: it halves the rows until each that fails is alone, and then offers those again for as long as they fail. One
 // goroutine calls Add, Next and Tried.
 //
@@ -66,8 +66,8 @@ type Part[T any] struct {
 }
 
 // Patience returns the limits for the part's next try.
-func (p *Part[T]) Patience() apart.Patience {
-	return apart.Patience{Statement: min(PartTimeout<<min(p.Tries, 3), rowTimeout), Lock: LockTimeout}
+func (p *Part[T]) Patience() stuckrows.Patience {
+	return stuckrows.Patience{Statement: min(PartTimeout<<min(p.Tries, 3), rowTimeout), Lock: LockTimeout}
 }
 
 // Add takes rows for which a statement has failed.
@@ -241,12 +241,12 @@ func (s *Sieve[T]) Drain() (rows []T) {
 }
 
 // Refusals returns the errors of the rows that have failed alone at least so many times.
-func (s *Sieve[T]) Refusals(tries int) (all apart.RowErrors) {
+func (s *Sieve[T]) Refusals(tries int) (all stuckrows.RowErrors) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.refused {
 		if p.Tries >= tries {
-			all = append(all, &apart.RowError{ID: s.id(p.Rows[0]), Err: p.err})
+			all = append(all, &stuckrows.RowError{ID: s.id(p.Rows[0]), Err: p.err})
 		}
 	}
 	return all

@@ -9,7 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/allowance"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -114,7 +114,7 @@ func (k *Keeper) policy(meter string) settle.Policy {
 
 // FreeTier is what the seller has said about usage without a subscription or a price.
 type FreeTier struct {
-	Answers free.Answers
+	Answers freeusage.Answers
 
 	announced bool // see announceAnswers
 }

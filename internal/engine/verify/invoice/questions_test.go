@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
@@ -178,7 +178,7 @@ func TestOwedUsageStaysNamedUntilItIsWrittenOff(t *testing.T) {
 	r.writeOff("billed_by_hand", "530 no_price")
 	r.round(k)
 	r.unsettled()
-	r.round(r.answering(free.NoPrice))
+	r.round(r.answering(freeusage.NoPrice))
 	r.unsettled()
 }
 
@@ -187,7 +187,7 @@ func TestPayingOverrulesTheAnswers(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('t', 'cus_a', true);
 		UPDATE weir.payers SET noted_at = noted_at - interval '4 days'`)
 	r.useAs("cus_a", "10", hour)
-	r.round(r.answering(free.NoSubscription, free.NoPrice))
+	r.round(r.answering(freeusage.NoSubscription, freeusage.NoPrice))
 	r.unsettled("10 no_subscription")
 	r.asks()
 }
@@ -212,7 +212,7 @@ func TestRoundsBetweenSweepsFindNewCustomers(t *testing.T) {
 	if _, requests := r.round(k); requests > 3 { // invoices, subscriptions and events
 		t.Errorf("a round with seven questions makes %d requests", requests)
 	}
-	restarted := r.answering(free.NoSubscription)
+	restarted := r.answering(freeusage.NoSubscription)
 	restarted.Interval = hour
 	r.round(restarted)
 	r.unsettled()
@@ -258,9 +258,9 @@ func TestUnsentUsageIsNamedByItsKind(t *testing.T) {
 	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
 	r.round(r.answering())
 	r.asks(product+" cus_flat 900", "no_subscription cus_none 900")
-	r.round(r.answering(free.NoSubscription))
+	r.round(r.answering(freeusage.NoSubscription))
 	r.asks(product + " cus_flat 900")
-	r.round(r.answering(free.NoSubscription, product))
+	r.round(r.answering(freeusage.NoSubscription, product))
 	r.asks()
 	if sent := ok(fetch.Value[int](t.Context(), r.relay, "count", `SELECT count(*) FROM weir.outbox`)); sent > 0 {
 		t.Errorf("%d items were made", sent)
@@ -283,7 +283,7 @@ func TestCustomerWithoutAContractIsNamedAtMetronome(t *testing.T) {
 	k := r.keeper(0)
 	r.round(k)
 	r.unsettled("7 no_subscription")
-	k.Answers = free.Answers{free.NoSubscription}
+	k.Answers = freeusage.Answers{freeusage.NoSubscription}
 	r.round(k)
 	r.unsettled()
 }

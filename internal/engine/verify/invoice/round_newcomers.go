@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/gaps"
@@ -31,7 +31,7 @@ func (r *round) searchNew(ctx context.Context) error {
 	customers := r.Unsure
 	r.Unsure = nil
 	affordable := &feeds.Budget{Max: (r.budget.Max - r.budget.Used) / roundListingsLeft}
-	allFree := r.Answered.Cover(free.Kind{}, "") && r.Answered.Cover(free.Kind{Unsubscribed: true}, "")
+	allFree := r.Answered.Cover(freeusage.Kind{}, "") && r.Answered.Cover(freeusage.Kind{Unsubscribed: true}, "")
 	if allFree && r.deletedDue == nil || r.SweepProblem != "" || r.ListingCost > affordable.Max {
 		return nil
 	}

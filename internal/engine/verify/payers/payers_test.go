@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
@@ -372,10 +372,10 @@ func TestPaidSubscriptionWithoutThePrice(t *testing.T) {
 	w.bills("")
 	since := w.zero.Add(-2 * day)
 	planOf := func(customer string) (ledger.Plan, bool) {
-		return ledger.Plan{Customer: customer, Since: since, Kind: free.Kind{Plan: []string{"prod_" + customer}}}, true
+		return ledger.Plan{Customer: customer, Since: since, Kind: freeusage.Kind{Plan: []string{"prod_" + customer}}}, true
 	}
 	part := ledger.Part{DB: w.pool, Lane: "stripe"}
-	w.must(part.NoteUnpriced(t.Context(), []string{"a", "b", "c", "unpaid"}, true, planOf, free.Answers{"prod_unpaid"}))
+	w.must(part.NoteUnpriced(t.Context(), []string{"a", "b", "c", "unpaid"}, true, planOf, freeusage.Answers{"prod_unpaid"}))
 	w.reports("payers.no_price:a payers.no_price:b payers.no_price:c")
 	w.subscribe("c", -time.Hour, 29*day)
 	w.reports("payers.no_price:a payers.no_price:b")

@@ -9,7 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -32,7 +32,7 @@ func Unpriced(ctx context.Context, db machine.DB, lane string) (all []health.Pro
 // if the usage wasn't sent.
 func Question(of health.Subject, amount decimal.Decimal, answer string) health.Problem {
 	p := health.Problem{Code: "payers.no_price", Level: health.Warn, Unbilled: true, Subject: of, Answer: answer}
-	if name, _ := free.Split(answer); name == free.NoSubscription {
+	if name, _ := freeusage.Split(answer); name == freeusage.NoSubscription {
 		p.Code = "payers.no_subscription"
 	}
 	p.Amount = amount.String()
@@ -43,7 +43,7 @@ func Question(of health.Subject, amount decimal.Decimal, answer string) health.P
 }
 
 // JoinQuestions puts one problem in the place of all questions. given are the answers that the settings have.
-func JoinQuestions(problems []health.Problem, given free.Answers) []health.Problem {
+func JoinQuestions(problems []health.Problem, given freeusage.Answers) []health.Problem {
 	isQuestion := func(p health.Problem) bool { return p.Answer != "" }
 	first := slices.IndexFunc(problems, isQuestion)
 	if first < 0 {
@@ -65,12 +65,12 @@ func questionText(questions []health.Problem) string {
 	var kinds []string
 	amounts := map[string][]string{}
 	for _, q := range questions {
-		name, _ := free.Split(q.Answer)
+		name, _ := freeusage.Split(q.Answer)
 		kind := "On the plan `" + name + "`, which has no price for it"
 		switch name {
-		case free.NoSubscription:
+		case freeusage.NoSubscription:
 			kind = "Without a subscription"
-		case free.NoPrice:
+		case freeusage.NoPrice:
 			kind = "While the subscription had no price for it"
 		}
 		if amounts[kind] == nil {
@@ -89,7 +89,7 @@ func questionText(questions []health.Problem) string {
 	return sanitize.Line(text)
 }
 
-func questionFix(questions []health.Problem, given free.Answers) string {
+func questionFix(questions []health.Problem, given freeusage.Answers) string {
 	fix := fmt.Sprintf("If such customers are free, set `usage.unbilled.free: [%s]`, less any kind that has to pay, "+
 		"and restart the relays. If the usage is owed, subscribe the customer or add the price.",
 		strings.Join(answersTo(questions, given), ", "))
@@ -108,11 +108,11 @@ func questionFix(questions []health.Problem, given free.Answers) string {
 
 // answersTo returns the given answers, and those that the questions need besides. An answer for all plans is left out
 // if one for a single plan may do, since it would hide every price that is forgotten later.
-func answersTo(questions []health.Problem, given free.Answers) free.Answers {
+func answersTo(questions []health.Problem, given freeusage.Answers) freeusage.Answers {
 	all := slices.Clone(given)
 	var forAllPlans []string
 	for _, q := range questions {
-		if name, _ := free.Split(q.Answer); name == free.NoPrice {
+		if name, _ := freeusage.Split(q.Answer); name == freeusage.NoPrice {
 			forAllPlans = append(forAllPlans, q.Answer)
 		} else if !slices.Contains(all, q.Answer) {
 			all = append(all, q.Answer)
@@ -120,8 +120,8 @@ func answersTo(questions []health.Problem, given free.Answers) free.Answers {
 	}
 	added := slices.Clone(all[len(given):])
 	for _, answer := range forAllPlans {
-		_, meter := free.Split(answer)
-		if !added.Cover(free.Kind{Replaced: true}, meter) && !slices.Contains(all, answer) {
+		_, meter := freeusage.Split(answer)
+		if !added.Cover(freeusage.Kind{Replaced: true}, meter) && !slices.Contains(all, answer) {
 			all = append(all, answer)
 		}
 	}

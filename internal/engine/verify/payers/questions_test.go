@@ -6,7 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
@@ -22,7 +22,7 @@ func TestQuestionsAboutSentAndUnsentUsageHaveOneAnswer(t *testing.T) {
 		"[prod_old, prod_a]":                  {ask("", "no_price/tokens"), ask("", "prod_a"), other},
 		"[prod_old, no_price/tokens]":         {ask("", "no_price/tokens"), other},
 	} {
-		got := payers.JoinQuestions(problems, free.Answers{"prod_old"})
+		got := payers.JoinQuestions(problems, freeusage.Answers{"prod_old"})
 		if len(got) != 2 || got[1].Code != other.Code || !got[0].Fails() || !strings.Contains(got[0].Fix, want) {
 			t.Errorf("want %s, got %+v", want, got)
 		}

@@ -3,13 +3,13 @@ package reconcile
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/cutover"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Reporters is the result of CompareReporters: the Series that were compared, the Requests that were made, and how many
 // series were Skipped because no requests were left. In JSON these are series, requests and not_looked_at.
-type Reporters = cutover.Reporters
+type Reporters = reporters.Reporters
 
 // SeriesSums compares the hours of a Customer on a Meter (its event name).
 //
@@ -19,18 +19,18 @@ type Reporters = cutover.Reporters
 //   - Watched counts weir's hours after a cutover. In those of Doubled, the provider has usage that weir can't have sent.
 //
 // JSON has these names in lower case, except for shadow_hours and watched_hours.
-type SeriesSums = cutover.SeriesSums
+type SeriesSums = reporters.SeriesSums
 
 // ByPeriod is SeriesSums.Why for a maximum or unique keys. It holds for all of the meter's customers in shadow mode.
-const ByPeriod = cutover.ByPeriod
+const ByPeriod = reporters.ByPeriod
 
 // HourSums are both numbers of an Hour: those of Weir and of the Provider. JSON has these names in lower case.
-type HourSums = cutover.HourSums
+type HourSums = reporters.HourSums
 
 // CompareReporters compares the series of meters that have cutovers, the busiest first, and writes nothing. Without
 // q.From, it covers the last MaxHours hours, as far as weir was counting then.
 func (r *Reconciler) CompareReporters(ctx context.Context, q Query) (*Reporters, error) {
-	return cutover.CompareReporters(ctx, r.lane, q.scope(), q.MaxRequests)
+	return reporters.CompareReporters(ctx, r.lane, q.scope(), q.MaxRequests)
 }
 
 // Watch is what the rounds of a Lane have found around cutovers. Every database has it.
@@ -44,9 +44,9 @@ func (r *Reconciler) CompareReporters(ctx context.Context, q Query) (*Reporters,
 //     kind in which the provider has more, and Example is the Key of one.
 //
 // JSON has these names in lower case.
-type Watch = cutover.Watch
+type Watch = reporters.Watch
 
 // ReadWatches returns what the rounds of each lane have found around cutovers.
 func ReadWatches(ctx context.Context, db machine.DB) ([]Watch, error) {
-	return cutover.ReadWatches(ctx, db)
+	return reporters.ReadWatches(ctx, db)
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
@@ -56,7 +56,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 // that differ or are unclear, for a person's decision. With apply, it confirms the buckets that agree, records the drifts
 // of those that differ, and rejects the items of unknown customers.
 func (r *Reconciler) Review(ctx context.Context, q Query, apply bool) (report *Examination, confirmed int, err error) {
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	released := &compare.Bucket{}
 	report, err = r.examineInPortions(ctx, q, func(findings []compare.Comparison) error {
 		if apply {

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 )
 
@@ -113,7 +113,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 	switch {
 	case err == nil:
 		l.hurried = false
-	case errors.As(err, new(apart.RowErrors)): // the other items must not wait longer for it
+	case errors.As(err, new(stuckrows.RowErrors)): // the other items must not wait longer for it
 		log.Error("reconcile: the database refuses to change some items", "error", err)
 	case errors.Is(err, ErrNotCompared): // trying again costs no request
 		log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true,
@@ -213,7 +213,7 @@ func (r *Reconciler) compareItems(ctx context.Context, p *rounds.Round) error {
 		}
 		return p.Compare(ctx, buckets, requests)
 	}
-	cutover.WatchReporters(ctx, p.Run, p.Number)
+	reporters.WatchReporters(ctx, p.Run, p.Number)
 	if r.config.Poll == nil {
 		return p.CompareWaiting(ctx)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/inbox"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
@@ -25,7 +25,7 @@ import (
 // changes only items that were sent to the destination from. The report may name items of other lanes, accounts or
 // modes too: the reports of their own lanes settle those.
 //
-// If the database refuses to reject some items, Apply rejects the others and returns apart.RowErrors. The report then
+// If the database refuses to reject some items, Apply rejects the others and returns stuckrows.RowErrors. The report then
 // counts as not handled, so that it is applied again.
 func Apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
 	var named []machine.Refusal
@@ -61,7 +61,7 @@ func applyEverywhere(ctx context.Context, all []reconcile.Database, from machine
 		return d.Wrap(err)
 	})
 	// Rows that a database refuses don't stop a caller, so they must not hide another failure.
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !errors.As(err, new(apart.RowErrors)) }); i >= 0 {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !errors.As(err, new(stuckrows.RowErrors)) }); i >= 0 {
 		return errs[i]
 	}
 	return errors.Join(errs...)
@@ -91,7 +91,7 @@ var errItems = errors.New("its items")
 // apply is Apply in one transaction.
 func apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
 	lane := from.Exporter
-	err = apart.Try(ctx, db, apart.Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}, func(begun machine.DB) error {
+	err = stuckrows.Try(ctx, db, stuckrows.Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}, func(begun machine.DB) error {
 		tx := begun.(pgx.Tx) // db can begin one
 		out = Outcome{}
 		if out.First, err = inbox.First(ctx, tx, Consumer(lane), report.ID); err != nil || !out.First {
@@ -133,7 +133,7 @@ func apply(ctx context.Context, db DB, from machine.Destination, report *evidenc
 		}
 		out.Rejected, err = machine.NewStore(tx, machine.DefaultPolicy()).Report(ctx, from, refusals)
 		if err != nil || len(out.Rejected) != len(refusals) {
-			return fmt.Errorf("%w: %w", errItems, cmp.Or(err, apart.ErrUnchanged))
+			return fmt.Errorf("%w: %w", errItems, cmp.Or(err, stuckrows.ErrUnchanged))
 		}
 		out.Reported = len(failures)
 		return reconcile.RecordReportedFailures(ctx, tx, failures)

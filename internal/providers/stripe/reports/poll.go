@@ -13,8 +13,8 @@ import (
 
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
@@ -194,7 +194,7 @@ func (p *Poller) ask(ctx context.Context, m dueMeter, budget int) (made int, err
 // handle applies reports, the oldest first. If a list omits their data, each costs a request. It makes at least one
 // request, so that polling always progresses; all is false if the budget didn't suffice.
 func (p *Poller) handle(ctx context.Context, fresh []*evidence.ErrorReport, budget int) (made int, all bool, err error) {
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	for _, r := range slices.Backward(fresh) {
 		if len(r.Errors) == 0 {
 			if made >= max(budget, 1) {

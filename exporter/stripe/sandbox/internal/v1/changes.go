@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // ListChanges serves GET /v1/events, newest first. It tells of subscriptions, invoices, credit notes, deletions
@@ -40,7 +40,7 @@ func GetChange(c *wire.Call) *wire.Response {
 			return cmp.Or(readFields(c).done(), wire.Object(showChange(c, e)))
 		}
 	}
-	return wire.Problem(ledger.Missing("event", id, "id"))
+	return wire.Problem(metering.Missing("event", id, "id"))
 }
 
 func showChange(c *wire.Call, e invoicing.Event) object {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 func deleted(kind, id string) object { return object{"id": id, "object": kind, "deleted": true} }
@@ -21,7 +21,7 @@ func DeleteCustomer(c *wire.Call) *wire.Response {
 // refuseDeleted refuses a parameter that names a deleted customer.
 func refuseDeleted(c *wire.Call, customer string) *wire.Response {
 	if found, _ := c.World.Customer(customer); found.Deleted {
-		return wire.Problem(ledger.Missing("customer", customer, "customer"))
+		return wire.Problem(metering.Missing("customer", customer, "customer"))
 	}
 	return nil
 }

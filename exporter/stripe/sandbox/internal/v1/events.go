@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // DecodeEvent reads the event of POST /v1/billing/meter_events.
@@ -21,7 +21,7 @@ func DecodeEvent(c *wire.Call) *wire.Response {
 	if refusal != nil {
 		return refusal
 	}
-	c.Events = make([]ledger.Incoming, 1)
+	c.Events = make([]metering.Incoming, 1)
 	in := &c.Events[0]
 	for _, f := range fields {
 		switch f.Key {
@@ -37,7 +37,7 @@ func DecodeEvent(c *wire.Call) *wire.Response {
 			in.Timestamp, in.Stamped = seconds, true
 		default:
 			if key, ok := inner(f.Key, "payload"); ok && !strings.ContainsRune(key, '[') {
-				in.Payload = append(in.Payload, ledger.Field{Key: key, Value: f.Value})
+				in.Payload = append(in.Payload, metering.Field{Key: key, Value: f.Value})
 			} else if key, _, _ := strings.Cut(f.Key, "["); key != "expand" {
 				refusal = wire.Unknown(f.Key)
 			}
@@ -59,9 +59,9 @@ func CreateEvent(c *wire.Call) *wire.Response {
 	shown := wire.Error{Type: wire.TypeInvalidRequest, Message: p.Message, Param: p.Param} // without a code
 	keep := true
 	switch p.Code {
-	case ledger.CodeDuplicate:
+	case metering.CodeDuplicate:
 		shown.Message, shown.Param = "An event already exists with identifier "+in.Identifier+".", ""
-	case ledger.CodeTooOld, ledger.CodeTooNew, ledger.CodeInvalidValue, ledger.CodeTooManyDigits:
+	case metering.CodeTooOld, metering.CodeTooNew, metering.CodeInvalidValue, metering.CodeTooManyDigits:
 		keep = false
 	}
 	refusal := wire.Refuse(http.StatusBadRequest, "false", shown)
@@ -127,9 +127,9 @@ func (p params) summaryRange() (start, end time.Time, width time.Duration, refus
 	unit, word := int64(60), "minute"
 	switch p["value_grouping_window"] {
 	case "":
-	case ledger.WindowHour:
+	case metering.WindowHour:
 		unit, word, width = 60*60, "hour", time.Hour
-	case ledger.WindowDay:
+	case metering.WindowDay:
 		unit, word, width = 24*60*60, "UTC day", 24*time.Hour
 	default:
 		return start, end, 0, wire.Invalid("value_grouping_window", "", "Invalid value_grouping_window: must be one of day or hour")

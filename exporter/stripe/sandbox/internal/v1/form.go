@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // parseForm decodes application/x-www-form-urlencoded. It keeps the order and repeated keys.
-func parseForm(s string) ([]ledger.Field, *wire.Response) {
-	var fields []ledger.Field
+func parseForm(s string) ([]metering.Field, *wire.Response) {
+	var fields []metering.Field
 	for s != "" {
 		var pair string
 		pair, s, _ = strings.Cut(s, "&")
@@ -27,7 +27,7 @@ func parseForm(s string) ([]ledger.Field, *wire.Response) {
 		if err := cmp.Or(badKey, badValue); err != nil {
 			return nil, wire.Invalid("", "", "Invalid form encoding: %v", err)
 		}
-		fields = append(fields, ledger.Field{Key: key, Value: value})
+		fields = append(fields, metering.Field{Key: key, Value: value})
 	}
 	return fields, nil
 }

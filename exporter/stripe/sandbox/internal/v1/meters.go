@@ -4,7 +4,7 @@ import (
 	"crypto/rand"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 type meterObject struct {
@@ -40,7 +40,7 @@ type valueSettings struct {
 	Key string `json:"event_payload_key"`
 }
 
-func showMeter(m ledger.Meter, live bool) meterObject {
+func showMeter(m metering.Meter, live bool) meterObject {
 	o := meterObject{
 		ID: m.ID, Object: "billing.meter", Created: m.Created.Unix(), Updated: m.Updated.Unix(), Livemode: live,
 		CustomerMapping: customerMapping{m.CustomerKey, "by_id"}, DefaultAggregation: defaultAggregation{m.Formula},
@@ -66,7 +66,7 @@ func CreateMeter(c *wire.Call) *wire.Response {
 	if len(p["display_name"]) > 250 {
 		return wire.Invalid("display_name", "", "Invalid string: %s; must be at most 250 characters", wire.Shorten(p["display_name"]))
 	}
-	m := ledger.Meter{
+	m := metering.Meter{
 		ID: c.World.Prefix("mtr") + rand.Text(), EventName: p["event_name"], DisplayName: p["display_name"],
 		Formula: p["default_aggregation[formula]"], EventTimeWindow: p["event_time_window"],
 		CustomerKey: p["customer_mapping[event_payload_key]"], ValueKey: p["value_settings[event_payload_key]"],
@@ -98,12 +98,12 @@ func UpdateMeter(c *wire.Call) *wire.Response {
 
 // DeactivateMeter serves POST /v1/billing/meters/{id}/deactivate.
 func DeactivateMeter(c *wire.Call) *wire.Response {
-	return setMeterStatus(c, ledger.StatusInactive, "deactivated")
+	return setMeterStatus(c, metering.StatusInactive, "deactivated")
 }
 
 // ReactivateMeter serves POST /v1/billing/meters/{id}/reactivate.
 func ReactivateMeter(c *wire.Call) *wire.Response {
-	return setMeterStatus(c, ledger.StatusActive, "reactivated")
+	return setMeterStatus(c, metering.StatusActive, "reactivated")
 }
 
 func setMeterStatus(c *wire.Call, status, event string) *wire.Response {
@@ -115,8 +115,8 @@ func setMeterStatus(c *wire.Call, status, event string) *wire.Response {
 }
 
 // meter returns a function that turns the ledger's result into a response.
-func meter(c *wire.Call) func(ledger.Meter, *ledger.Problem) *wire.Response {
-	return func(m ledger.Meter, p *ledger.Problem) *wire.Response {
+func meter(c *wire.Call) func(metering.Meter, *metering.Problem) *wire.Response {
+	return func(m metering.Meter, p *metering.Problem) *wire.Response {
 		if p != nil {
 			return wire.Problem(p)
 		}
@@ -130,7 +130,7 @@ func ListMeters(c *wire.Call) *wire.Response {
 	if refusal != nil {
 		return refusal
 	}
-	if status := p["status"]; status != "" && status != ledger.StatusActive && status != ledger.StatusInactive {
+	if status := p["status"]; status != "" && status != metering.StatusActive && status != metering.StatusInactive {
 		return wire.Invalid("status", "", "Invalid status: must be one of active or inactive")
 	}
 	var all []meterObject
@@ -151,7 +151,7 @@ type customerObject struct {
 	Name     *string           `json:"name"`
 }
 
-func showCustomer(c ledger.Customer, live bool) customerObject {
+func showCustomer(c metering.Customer, live bool) customerObject {
 	o := customerObject{ID: c.ID, Object: "customer", Created: c.Created.Unix(), Livemode: live, Metadata: map[string]string{}}
 	if c.Name != "" {
 		o.Name = &c.Name
@@ -168,7 +168,7 @@ func CreateCustomer(c *wire.Call) *wire.Response {
 	if refusal != nil {
 		return refusal
 	}
-	made := ledger.Customer{ID: "cus_" + rand.Text()[:14], Name: p["name"], Email: p["email"], TestClock: p["test_clock"]}
+	made := metering.Customer{ID: "cus_" + rand.Text()[:14], Name: p["name"], Email: p["email"], TestClock: p["test_clock"]}
 	return wire.Object(showCustomer(c.World.AddCustomer(made, c.Now()), c.World.Live))
 }
 

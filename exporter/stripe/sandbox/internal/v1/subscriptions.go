@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // readChange reads what creating and updating a subscription have in common.
@@ -62,7 +62,7 @@ func CreateSubscription(c *wire.Call) *wire.Response {
 }
 
 // onSubscription ends the reading of parameters, and calls do with the subscription in the path.
-func onSubscription(c *wire.Call, f *fields, do func(*invoicing.Subscription) *ledger.Problem) *wire.Response {
+func onSubscription(c *wire.Call, f *fields, do func(*invoicing.Subscription) *metering.Problem) *wire.Response {
 	s, missing := c.Books.Subscription(c.Request.PathValue("id"))
 	if refusal := cmp.Or(wire.Problem(missing), f.done()); refusal != nil {
 		return refusal
@@ -76,7 +76,7 @@ func onSubscription(c *wire.Call, f *fields, do func(*invoicing.Subscription) *l
 // GetSubscription serves GET /v1/subscriptions/{id}.
 func GetSubscription(c *wire.Call) *wire.Response {
 	f := readFields(c).expandable("discounts.coupon.applies_to", "items.data.discounts")
-	return onSubscription(c, f, func(*invoicing.Subscription) *ledger.Problem { return nil })
+	return onSubscription(c, f, func(*invoicing.Subscription) *metering.Problem { return nil })
 }
 
 // UpdateSubscription serves POST /v1/subscriptions/{id}.
@@ -98,14 +98,14 @@ func UpdateSubscription(c *wire.Call) *wire.Response {
 			Behavior: f.required("pause_collection[behavior]", "keep_as_draft", "mark_uncollectible", "void"), Resumes: f.time("pause_collection[resumes_at]"),
 		}
 	}
-	return onSubscription(c, f, func(s *invoicing.Subscription) *ledger.Problem { return c.Books.Update(s, change) })
+	return onSubscription(c, f, func(s *invoicing.Subscription) *metering.Problem { return c.Books.Update(s, change) })
 }
 
 // CancelSubscription serves DELETE /v1/subscriptions/{id}.
 func CancelSubscription(c *wire.Call) *wire.Response {
 	f := readFields(c)
 	invoiceNow, prorate := f.flag("invoice_now"), f.flag("prorate")
-	return onSubscription(c, f, func(s *invoicing.Subscription) *ledger.Problem { return c.Books.Cancel(s, invoiceNow, prorate) })
+	return onSubscription(c, f, func(s *invoicing.Subscription) *metering.Problem { return c.Books.Cancel(s, invoiceNow, prorate) })
 }
 
 // PauseSubscription serves POST /v1/subscriptions/{id}/pause.

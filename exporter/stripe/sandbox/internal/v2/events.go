@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 type event struct {
@@ -24,12 +24,12 @@ type event struct {
 	Timestamp  *time.Time        `json:"timestamp"`
 }
 
-func (e *event) incoming() ledger.Incoming {
-	in := ledger.Incoming{EventName: e.EventName, Identifier: e.Identifier}
+func (e *event) incoming() metering.Incoming {
+	in := metering.Incoming{EventName: e.EventName, Identifier: e.Identifier}
 	for k, v := range e.Payload {
-		in.Payload = append(in.Payload, ledger.Field{Key: k, Value: v})
+		in.Payload = append(in.Payload, metering.Field{Key: k, Value: v})
 	}
-	slices.SortFunc(in.Payload, func(a, b ledger.Field) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(in.Payload, func(a, b metering.Field) int { return strings.Compare(a.Key, b.Key) })
 	if e.Timestamp != nil {
 		in.Timestamp, in.Stamped = e.Timestamp.Unix(), true
 	}
@@ -42,7 +42,7 @@ func DecodeEvent(c *wire.Call) *wire.Response {
 	if refusal := readJSON(c, &e); refusal != nil {
 		return refusal
 	}
-	c.Events = []ledger.Incoming{e.incoming()}
+	c.Events = []metering.Incoming{e.incoming()}
 	return wire.Problem(c.Events[0].Check())
 }
 
@@ -54,11 +54,11 @@ func CreateEvent(c *wire.Call) *wire.Response {
 	}
 	code := p.Code // as in error reports
 	switch code {
-	case ledger.CodeInvalidValue, ledger.CodeTooManyDigits:
+	case metering.CodeInvalidValue, metering.CodeTooManyDigits:
 		code = "payload_invalid_value"
-	case ledger.CodeNoCustomer:
+	case metering.CodeNoCustomer:
 		code = "payload_no_customer_defined"
-	case ledger.CodeNoValue:
+	case metering.CodeNoValue:
 		code = "payload_no_value_defined"
 	}
 	return wire.Refuse(http.StatusBadRequest, "false", wire.Error{Code: code, Message: p.Message})
@@ -108,7 +108,7 @@ func DecodeStream(c *wire.Call) *wire.Response {
 	case n > maxBatch:
 		return wire.Invalid("events", "", "Invalid array: at most %d events are allowed in one request; received %d.", maxBatch, n)
 	}
-	c.Events = make([]ledger.Incoming, len(in.Events))
+	c.Events = make([]metering.Incoming, len(in.Events))
 	for i := range in.Events {
 		c.Events[i] = in.Events[i].incoming()
 	}
@@ -143,7 +143,7 @@ type Sessions struct {
 }
 
 type session struct {
-	scope   ledger.Scope
+	scope   metering.Scope
 	expires time.Time // by the sandbox's clock
 }
 
@@ -155,7 +155,7 @@ func (s *Sessions) Clear() {
 }
 
 // Open returns a new token, and removes expired ones.
-func (s *Sessions) Open(scope ledger.Scope, now time.Time) (token string, expires time.Time) {
+func (s *Sessions) Open(scope metering.Scope, now time.Time) (token string, expires time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.tokens == nil {
@@ -168,12 +168,12 @@ func (s *Sessions) Open(scope ledger.Scope, now time.Time) (token string, expire
 }
 
 // Scope returns the account and mode of a token.
-func (s *Sessions) Scope(token string, now time.Time) (ledger.Scope, *wire.Response) {
+func (s *Sessions) Scope(token string, now time.Time) (metering.Scope, *wire.Response) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	opened, ok := s.tokens[token]
 	if !ok || !now.Before(opened.expires) {
-		return ledger.Scope{}, wire.Refuse(http.StatusUnauthorized, "", wire.Error{
+		return metering.Scope{}, wire.Refuse(http.StatusUnauthorized, "", wire.Error{
 			Type: "temporary_session_expired", Code: "billing_meter_event_session_expired",
 			Message: "The temporary session token has expired or is unknown. Create another meter event session.",
 		})

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // coreEvent is an error report as the endpoints under /v2/core/events return it. A webhook gets it without Data.
@@ -38,8 +38,8 @@ type reportData struct {
 }
 
 type reportReason struct {
-	Count int                      `json:"error_count"`
-	Types []ledger.ReportedProblem `json:"error_types"`
+	Count int                        `json:"error_count"`
+	Types []metering.ReportedProblem `json:"error_types"`
 }
 
 // The types of events with a report.
@@ -49,7 +49,7 @@ const (
 )
 
 // thin returns the event without its data.
-func thin(s ledger.Scope, r *ledger.Report) coreEvent {
+func thin(s metering.Scope, r *metering.Report) coreEvent {
 	e := coreEvent{ID: r.ID, Object: "v2.core.event", Type: TypeNoMeter, Live: s.Live, Created: r.End.UTC().Format(wire.TimeV2)}
 	if r.Meter != "" {
 		e.Type, e.Related = TypeErrorReport, &relatedObject{r.Meter, "billing.meter", "/v1/billing/meters/" + r.Meter}
@@ -57,7 +57,7 @@ func thin(s ledger.Scope, r *ledger.Report) coreEvent {
 	return e
 }
 
-func full(s ledger.Scope, r *ledger.Report) coreEvent {
+func full(s metering.Scope, r *metering.Report) coreEvent {
 	e := thin(s, r)
 	e.Data = &reportData{
 		Summary: fmt.Sprintf("There are %d invalid events", r.Total),
@@ -72,7 +72,7 @@ func full(s ledger.Scope, r *ledger.Report) coreEvent {
 }
 
 // ThinEvent returns the body that a webhook gets for a report.
-func ThinEvent(s ledger.Scope, r *ledger.Report) []byte {
+func ThinEvent(s metering.Scope, r *metering.Report) []byte {
 	raw, err := json.Marshal(thin(s, r))
 	if err != nil {
 		panic(err) // strings and bools only
@@ -88,7 +88,7 @@ func GetEvent(c *wire.Call) *wire.Response {
 			return wire.Object(full(c.World.Scope, r))
 		}
 	}
-	return wire.Problem(ledger.Missing("event", id, "id"))
+	return wire.Problem(metering.Missing("event", id, "id"))
 }
 
 type eventPage struct {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Call is a request to an endpoint.
@@ -22,9 +22,9 @@ type Call struct {
 	Now            func() time.Time // the sandbox's clock
 	Body           []byte
 	IdempotencyKey string
-	World          *ledger.World    // nil without a valid key
+	World          *metering.World  // nil without a valid key
 	Books          *invoicing.Books // nil without a valid key
-	Events         []ledger.Incoming
+	Events         []metering.Incoming
 }
 
 // MaxPage is the maximum number of objects on a page.

@@ -9,14 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Response is the sandbox's response to a call, before faults delay, replace or truncate it.
 type Response struct {
 	Status int
 	Body   []byte
-	Event  *ledger.Event // set instead of Body if one event was accepted; Render encodes it
+	Event  *metering.Event // set instead of Body if one event was accepted; Render encodes it
 
 	HTML        bool
 	Reason      string        // Stripe-Rate-Limited-Reason
@@ -99,7 +99,7 @@ func RequestID(n uint64) string {
 	return string(b[:])
 }
 
-func (c *Call) appendEvent(b []byte, e ledger.Accepted) []byte {
+func (c *Call) appendEvent(b []byte, e metering.Accepted) []byte {
 	object, at := "billing.meter_event", appendTimeV1
 	if c.Version == 2 {
 		object, at = "v2.billing.meter_event", appendTimeV2
@@ -165,12 +165,12 @@ func Unknown(param string) *Response {
 }
 
 // Problem returns the response for a problem of the ledger, nil for nil.
-func Problem(p *ledger.Problem) *Response {
+func Problem(p *metering.Problem) *Response {
 	if p == nil {
 		return nil
 	}
 	r := Invalid(p.Param, p.Code, "%s", p.Message)
-	if p.Code == ledger.CodeMissing {
+	if p.Code == metering.CodeMissing {
 		r.Status = http.StatusNotFound
 	}
 	return r

@@ -24,7 +24,7 @@ type Subscription struct {
 	Uncollected bool `json:",omitempty"`
 	// CollectionPaused means that this is so on purpose.
 	CollectionPaused bool `json:",omitempty"`
-	// Plan is as in free.Kind. It is nil if the provider has no plans.
+	// Plan is as in freeusage.Kind. It is nil if the provider has no plans.
 	Plan []string `json:",omitempty"`
 }
 

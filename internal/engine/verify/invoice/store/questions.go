@@ -6,7 +6,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -47,16 +47,16 @@ SELECT id, meter, facts #> '{Question,kind}'
 const answerSQL = emptySQL + ` WHERE id = ANY ($1) AND carries = 0 AND written_off = 0`
 
 // EndQuestions empties the gaps whose question has an answer, unless something was decided about them.
-func EndQuestions(ctx context.Context, db machine.DB, lane string, answers free.Answers) error {
+func EndQuestions(ctx context.Context, db machine.DB, lane string, answers freeusage.Answers) error {
 	var answered []int64
 	var id int64
 	var meter string
-	var kind free.Kind
+	var kind freeusage.Kind
 	err := fetch.Rows(ctx, db, "read invoice lines", openQuestionsSQL, lane).Each([]any{&id, &meter, &kind}, func() error {
 		if answers.Cover(kind, meter) {
 			answered = append(answered, id)
 		}
-		kind = free.Kind{}
+		kind = freeusage.Kind{}
 		return nil
 	})
 	if err != nil {

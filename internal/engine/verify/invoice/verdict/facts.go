@@ -8,7 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -151,8 +151,8 @@ func (r *Result) Complete() {
 
 // Question marks a gap that an answer would make free.
 type Question struct {
-	Answer string    `json:"answer"` // see free.Kind.Answer
-	Kind   free.Kind `json:"kind"`
+	Answer string         `json:"answer"` // see freeusage.Kind.Answer
+	Kind   freeusage.Kind `json:"kind"`
 }
 
 // Period returns when the line's billing period began. An invoice item may be on a later period's invoice.

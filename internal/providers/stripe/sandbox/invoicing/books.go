@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Books are the prices, subscriptions and invoices of one account in one mode. Use their fields, their other methods and
@@ -17,7 +17,7 @@ type Books struct {
 	Invoices      []*Invoice
 
 	mu       sync.Mutex
-	world    *ledger.World
+	world    *metering.World
 	now      time.Time // in whole seconds
 	exact    time.Time // the same, as the ledger records acceptances
 	products map[string]bool
@@ -30,7 +30,7 @@ type Books struct {
 }
 
 // NewBooks returns empty books that bill the usage of a World.
-func NewBooks(w *ledger.World, r Rules) *Books {
+func NewBooks(w *metering.World, r Rules) *Books {
 	return &Books{
 		Rules: r.withDefaults(), world: w,
 		products: map[string]bool{}, byID: map[string]*Subscription{}, pending: map[string][]charge{},
@@ -45,17 +45,17 @@ func (b *Books) AddProduct() string {
 }
 
 // AddPrice creates a price, and a product for it if it names none.
-func (b *Books) AddPrice(p Price) (*Price, *ledger.Problem) {
+func (b *Books) AddPrice(p Price) (*Price, *metering.Problem) {
 	if p.Meter != "" {
 		if _, missing := b.world.Meter(p.Meter); missing != nil {
-			return nil, ledger.Missing("billing meter", p.Meter, "recurring[meter]")
+			return nil, metering.Missing("billing meter", p.Meter, "recurring[meter]")
 		}
 	}
 	if p.Product == "" {
 		p.Product = b.AddProduct()
 	}
 	if !b.products[p.Product] {
-		return nil, ledger.Missing("product", p.Product, "product")
+		return nil, metering.Missing("product", p.Product, "product")
 	}
 	p.ID, p.Created = newID("price"), b.now
 	b.Prices = append(b.Prices, &p)
@@ -63,16 +63,16 @@ func (b *Books) AddPrice(p Price) (*Price, *ledger.Problem) {
 }
 
 // Price returns a price.
-func (b *Books) Price(id string) (*Price, *ledger.Problem) {
+func (b *Books) Price(id string) (*Price, *metering.Problem) {
 	return find(b.Prices, "price", id, func(p *Price) bool { return p.ID == id && !p.Deleted })
 }
 
 // Subscription returns a subscription.
-func (b *Books) Subscription(id string) (*Subscription, *ledger.Problem) {
+func (b *Books) Subscription(id string) (*Subscription, *metering.Problem) {
 	if s := b.byID[id]; s != nil {
 		return s, nil
 	}
-	return nil, ledger.Missing("subscription", id, "id")
+	return nil, metering.Missing("subscription", id, "id")
 }
 
 func (b *Books) add(s *Subscription) {
@@ -83,22 +83,22 @@ func (b *Books) add(s *Subscription) {
 }
 
 // Owner returns the subscription that has an item.
-func (b *Books) Owner(item string) (*Subscription, *ledger.Problem) {
+func (b *Books) Owner(item string) (*Subscription, *metering.Problem) {
 	return find(b.Subscriptions, "subscription item", item, func(s *Subscription) bool {
 		return slices.ContainsFunc(s.Items, func(it Item) bool { return it.ID == item })
 	})
 }
 
 // Invoice returns an invoice.
-func (b *Books) Invoice(id string) (*Invoice, *ledger.Problem) {
+func (b *Books) Invoice(id string) (*Invoice, *metering.Problem) {
 	return find(b.Invoices, "invoice", id, func(in *Invoice) bool { return in.ID == id })
 }
 
-func find[T any](all []*T, object, id string, is func(*T) bool) (*T, *ledger.Problem) {
+func find[T any](all []*T, object, id string, is func(*T) bool) (*T, *metering.Problem) {
 	if i := slices.IndexFunc(all, is); i >= 0 {
 		return all[i], nil
 	}
-	return nil, ledger.Missing(object, id, "id")
+	return nil, metering.Missing(object, id, "id")
 }
 
 // Events returns the events that can be listed: those of the last 30 days whose delay is over.
@@ -121,7 +121,7 @@ func (b *Books) tell(e Event) {
 }
 
 // TellMeter records that a meter was created, deactivated or reactivated.
-func (b *Books) TellMeter(what string, m ledger.Meter) {
+func (b *Books) TellMeter(what string, m metering.Meter) {
 	b.tell(Event{Type: "billing.meter." + what, Meter: &m})
 }
 
@@ -141,9 +141,9 @@ func (b *Books) tellInvoice(what string, in *Invoice) {
 // Now returns the time of the current call of At, in whole seconds.
 func (b *Books) Now() time.Time { return b.now }
 
-func (b *Books) checkCustomer(id, param string) *ledger.Problem {
+func (b *Books) checkCustomer(id, param string) *metering.Problem {
 	if c, missing := b.world.Customer(id); missing != nil || c.Deleted {
-		return ledger.Missing("customer", id, param)
+		return metering.Missing("customer", id, param)
 	}
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Change is a request to create or update a subscription. What is nil or zero stays as it is.
@@ -37,13 +37,13 @@ type ItemChange struct {
 const maxItems = 20
 
 // itemsAfter returns the items that a subscription would have after the changes.
-func (b *Books) itemsAfter(s *Subscription, changes []ItemChange) ([]Item, *ledger.Problem) {
+func (b *Books) itemsAfter(s *Subscription, changes []ItemChange) ([]Item, *metering.Problem) {
 	items := slices.Clone(s.Items)
 	for _, c := range changes {
 		i := slices.IndexFunc(items, func(it Item) bool { return it.ID == c.ID })
 		switch {
 		case c.ID != "" && i < 0:
-			return nil, ledger.Missing("subscription item", c.ID, "items")
+			return nil, metering.Missing("subscription item", c.ID, "items")
 		case c.ID == "" && (c.Price == "" || c.Deleted):
 			return nil, refuse("items", "An item needs an id, or a price if it is new.")
 		case c.Deleted:
@@ -75,7 +75,7 @@ func (b *Books) itemsAfter(s *Subscription, changes []ItemChange) ([]Item, *ledg
 	return items, checkItems(items, s.Flexible)
 }
 
-func checkItems(items []Item, flexible bool) *ledger.Problem {
+func checkItems(items []Item, flexible bool) *metering.Problem {
 	if len(items) == 0 || len(items) > maxItems {
 		return refuse("items", "A subscription needs 1 to %d items.", maxItems)
 	}
@@ -112,7 +112,7 @@ func free(items []Item) bool {
 }
 
 // checkTimes refuses times that have passed, and a short period for which Stripe would prorate licensed items.
-func (b *Books) checkTimes(c Change, items []Item) *ledger.Problem {
+func (b *Books) checkTimes(c Change, items []Item) *metering.Problem {
 	cancels := c.CancelAt != nil && !c.CancelAt.IsZero()
 	switch {
 	case cancels && !c.CancelAt.After(b.now):

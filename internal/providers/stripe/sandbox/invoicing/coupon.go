@@ -6,7 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Coupon takes a percentage or an amount off invoices.
@@ -34,7 +34,7 @@ func (b *Books) AddCoupon(c Coupon) *Coupon {
 }
 
 // Coupon returns a coupon.
-func (b *Books) Coupon(id string) (*Coupon, *ledger.Problem) {
+func (b *Books) Coupon(id string) (*Coupon, *metering.Problem) {
 	return find(b.coupons, "coupon", id, func(c *Coupon) bool { return c.ID == id })
 }
 

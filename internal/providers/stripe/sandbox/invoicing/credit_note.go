@@ -1,11 +1,11 @@
 package invoicing
 
 import (
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // AddCreditNote credits cents of an open or paid invoice. An open one that has nothing left to pay becomes paid.
-func (b *Books) AddCreditNote(in *Invoice, cents int64) (*CreditNote, *ledger.Problem) {
+func (b *Books) AddCreditNote(in *Invoice, cents int64) (*CreditNote, *metering.Problem) {
 	left := in.total() - in.CreditedBefore - in.CreditedAfter
 	switch {
 	case in.Status == Draft || in.Status == Void:

@@ -3,11 +3,11 @@ package invoicing
 import (
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // DeleteCustomer deletes a customer, and cancels its subscriptions without a last invoice.
-func (b *Books) DeleteCustomer(id string) *ledger.Problem {
+func (b *Books) DeleteCustomer(id string) *metering.Problem {
 	if missing := b.checkCustomer(id, "id"); missing != nil {
 		return missing
 	}
@@ -16,13 +16,13 @@ func (b *Books) DeleteCustomer(id string) *ledger.Problem {
 			b.Cancel(s, false, false)
 		}
 	}
-	b.world.AddCustomer(ledger.Customer{ID: id, Deleted: true}, b.now)
+	b.world.AddCustomer(metering.Customer{ID: id, Deleted: true}, b.now)
 	b.tell(Event{Type: "customer.deleted", Customer: id})
 	return nil
 }
 
 // AddInvoiceItem puts an amount on a customer's next invoice, and returns the item's id. It gets a price of its own.
-func (b *Books) AddInvoiceItem(customer, currency string, cents int64) (string, *ledger.Problem) {
+func (b *Books) AddInvoiceItem(customer, currency string, cents int64) (string, *metering.Problem) {
 	if missing := b.checkCustomer(customer, "customer"); missing != nil {
 		return "", missing
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // invoice returns an invoice for the period until now, with the pending invoice items. It isn't a draft yet.
@@ -80,7 +80,7 @@ func (b *Books) collect(in *Invoice) {
 }
 
 // Move gives an invoice another status. Open finalizes a draft.
-func (b *Books) Move(in *Invoice, to string) *ledger.Problem {
+func (b *Books) Move(in *Invoice, to string) *metering.Problem {
 	due := in.Status == Open || in.Status == Uncollectible
 	var event string
 	switch {

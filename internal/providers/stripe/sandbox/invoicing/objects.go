@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // The statuses of subscriptions and invoices, and the reasons of invoices, as Stripe spells them.
@@ -138,7 +138,7 @@ type Event struct {
 	Previous     *Subscription // before an update of its items; otherwise nil
 	Invoice      *Invoice
 	CreditNote   *CreditNote
-	Meter        *ledger.Meter
+	Meter        *metering.Meter
 	Customer     string
 
 	listed time.Time
@@ -146,12 +146,12 @@ type Event struct {
 
 func newID(prefix string) string { return prefix + "_" + rand.Text()[:24] }
 
-func refuse(param, format string, args ...any) *ledger.Problem {
-	return &ledger.Problem{Param: param, Message: fmt.Sprintf(format, args...)}
+func refuse(param, format string, args ...any) *metering.Problem {
+	return &metering.Problem{Param: param, Message: fmt.Sprintf(format, args...)}
 }
 
 // Unsupported refuses something that Stripe can do, but the sandbox can't.
-func Unsupported(param, what string) *ledger.Problem {
+func Unsupported(param, what string) *metering.Problem {
 	return refuse(param, "The sandbox doesn't imitate %s.", what)
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Plan is a monthly price of one cent a unit for every meter, and its subscribers.
@@ -26,7 +26,7 @@ func (b *Books) Extend(p *Plan) {
 	if p.subscriptions == nil {
 		p.subscriptions = map[string]*Subscription{}
 	}
-	for _, m := range slices.Backward(b.world.Meters(ledger.StatusActive)) {
+	for _, m := range slices.Backward(b.world.Meters(metering.StatusActive)) {
 		if !slices.Contains(p.meters, m.ID) {
 			p.meters = append(p.meters, m.ID)
 			b.addToPlan(p, m.ID)

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/ledger"
+	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
 
 // Subscribe creates a subscription. s has its customer, its modes, and perhaps TrialEnd or Anchor.
-func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
+func (b *Books) Subscribe(s *Subscription, c Change) *metering.Problem {
 	if missing := b.checkCustomer(s.Customer, "customer"); missing != nil {
 		return missing
 	}
@@ -58,7 +58,7 @@ func (b *Books) Subscribe(s *Subscription, c Change) *ledger.Problem {
 }
 
 // Update changes a subscription.
-func (b *Books) Update(s *Subscription, c Change) *ledger.Problem {
+func (b *Books) Update(s *Subscription, c Change) *metering.Problem {
 	items, p := b.itemsAfter(s, c.Items)
 	if p == nil {
 		p = b.checkTimes(c, items)
@@ -149,7 +149,7 @@ func (b *Books) replaceItems(s *Subscription, items []Item, prorate bool) {
 }
 
 // Cancel ends a subscription now. Its usage is billed only with invoiceNow, and its drafts stop finalizing by themselves.
-func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Problem {
+func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *metering.Problem {
 	switch {
 	case s.Status == Incomplete:
 		b.expire(s)
@@ -178,7 +178,7 @@ func (b *Books) Cancel(s *Subscription, invoiceNow, prorate bool) *ledger.Proble
 }
 
 // Suspend pauses an active subscription. That ends its period, and invoices the usage so far.
-func (b *Books) Suspend(s *Subscription) *ledger.Problem {
+func (b *Books) Suspend(s *Subscription) *metering.Problem {
 	if s.Status != Active {
 		return refuse("", "The subscription %s is %s: only an active one can be paused.", s.ID, s.Status)
 	}
@@ -190,7 +190,7 @@ func (b *Books) Suspend(s *Subscription) *ledger.Problem {
 }
 
 // Resume begins a new period of a paused subscription. Usage until now is never billed.
-func (b *Books) Resume(s *Subscription) *ledger.Problem {
+func (b *Books) Resume(s *Subscription) *metering.Problem {
 	if s.Status != Paused {
 		return refuse("", "The subscription %s is %s: only a paused one can be resumed.", s.ID, s.Status)
 	}

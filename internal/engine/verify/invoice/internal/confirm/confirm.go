@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
@@ -72,7 +72,7 @@ type confirmation struct {
 	deadline time.Time
 	mostHeld int // items in memory
 	now      time.Time
-	refused  apart.RowErrors
+	refused  stuckrows.RowErrors
 
 	proofs    []*proof
 	mostWait  bool      // of their items, for confirmation

@@ -7,7 +7,7 @@
 // # Usage without a subscription or a price
 //
 // It is owed if the application says that its tenant pays, and free if it says the opposite. Otherwise it is a debt with
-// a question, until the seller has answered that its kind is free: see package free. Usage raises no question in its
+// a question, until the seller has answered that its kind is free: see package freeusage. Usage raises no question in its
 // first hour, in a trial or a pause, or within an hour of the start or end of a subscription or a price. Raw usage that
 // isn't sent has no line, so the same search leaves a note of it: see ledger.Part.NoteUnpriced.
 package gaps

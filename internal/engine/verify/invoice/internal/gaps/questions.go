@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
@@ -31,8 +31,8 @@ type unanswered struct {
 }
 
 // planOf returns the plan of the subscriptions that have lasted at a time, as they are now.
-func planOf(subscriptions []feeds.Subscription, at time.Time) free.Kind {
-	kind := free.Kind{Unsubscribed: true}
+func planOf(subscriptions []feeds.Subscription, at time.Time) freeusage.Kind {
+	kind := freeusage.Kind{Unsubscribed: true}
 	for _, s := range subscriptions {
 		if !s.Lasts(at) {
 			continue
@@ -46,9 +46,9 @@ func planOf(subscriptions []feeds.Subscription, at time.Time) free.Kind {
 
 // kindOf returns the kind of usage that had no subscription or no price. If the subscription has got the price since,
 // only an earlier question can tell which plan lacked it.
-func (s *survey) kindOf(u *unlinedUsage) free.Kind {
+func (s *survey) kindOf(u *unlinedUsage) freeusage.Kind {
 	if u.Cause == settle.Unsubscribed {
-		return free.Kind{Unsubscribed: true}
+		return freeusage.Kind{Unsubscribed: true}
 	}
 	customer := u.Entry.Customer
 	meter := u.Entry.Meter
@@ -63,7 +63,7 @@ func (s *survey) kindOf(u *unlinedUsage) free.Kind {
 			return q.Kind
 		}
 	}
-	return free.Kind{Replaced: true}
+	return freeusage.Kind{Replaced: true}
 }
 
 func (s *survey) isAnswered(u *unlinedUsage) bool {

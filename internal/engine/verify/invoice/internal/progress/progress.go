@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/free"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/internal/events"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
@@ -37,7 +37,7 @@ type Progress struct {
 	Waits              map[int64]Wait      `json:"waits,omitempty"`    // by line
 
 	// Answered are the answers by which the gaps are judged, also when a person's command judges one again.
-	Answered free.Answers `json:"answered"`
+	Answered freeusage.Answers `json:"answered"`
 
 	// Deleted has when each customer was deleted, for the recent deletions. Gaps are judged by it too.
 	Deleted map[string]time.Time `json:"deleted,omitempty"`

@@ -10,8 +10,8 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
@@ -26,7 +26,7 @@ var ErrChanged = errors.New("the bucket has changed since it was compared")
 // ORDER: an item that a twin stands for is confirmed after all others. A confirmed twin then proves that a bucket has
 // the value.
 //
-// Errors: ErrChanged; apart.RowErrors, after the other items are confirmed.
+// Errors: ErrChanged; stuckrows.RowErrors, after the other items are confirmed.
 func ConfirmAll(ctx context.Context, all lane.Shards, buckets []*Bucket) (confirmed int, err error) {
 	for _, repeats := range []bool{false, true} {
 		shares := map[*lane.Shard][]Share{}
@@ -37,7 +37,7 @@ func ConfirmAll(ctx context.Context, all lane.Shards, buckets []*Bucket) (confir
 				}
 			}
 		}
-		var refused apart.RowErrors
+		var refused stuckrows.RowErrors
 		for _, d := range all {
 			for some := range slices.Chunk(shares[d], lane.PortionSize) {
 				n, err := confirmShares(ctx, d, some)
@@ -76,7 +76,7 @@ func confirmShares(ctx context.Context, d *lane.Shard, shares []Share) (confirme
 		}
 		return len(ids), err
 	}
-	parts, err := apart.Each(ctx, d.DB, shares, func(s Share) int64 { return s.ID }, confirm)
+	parts, err := stuckrows.Each(ctx, d.DB, shares, func(s Share) int64 { return s.ID }, confirm)
 	for _, n := range parts {
 		confirmed += n
 	}

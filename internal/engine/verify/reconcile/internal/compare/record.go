@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,7 +19,7 @@ type Corrector func(ctx context.Context, f *Comparison) (confirmed bool, err err
 // Record confirms the buckets that agree, and records the drifts of those that differ. It returns how many items it
 // confirmed.
 func Record(ctx context.Context, l *lane.Lane, findings []Comparison, correct Corrector) (confirmed int, err error) {
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	var first error // a bucket that can't be written costs only itself
 	for i := range findings {
 		n, err := recordOne(ctx, l, &findings[i], correct)
@@ -65,7 +65,7 @@ func Confirm(ctx context.Context, r *lane.Lane, f *Comparison) (confirmed int, e
 	if f.wasCorrected() { // that has confirmed them
 		return f.Items, nil
 	}
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	proven := f.Bucket.withoutHidden()
 	confirmed, err = ConfirmAll(ctx, proven.Shards, []*Bucket{proven})
 	if errors.Is(err, ErrChanged) {
@@ -109,7 +109,7 @@ func reportDrift(ctx context.Context, d *lane.Shard, f *Comparison) error {
 	if len(ids) == 0 {
 		return recordDrift(ctx, d, d.DB, f)
 	}
-	_, err := apart.Each(ctx, d.DB, ids[:1], func(id int64) int64 { return id },
+	_, err := stuckrows.Each(ctx, d.DB, ids[:1], func(id int64) int64 { return id },
 		func(db machine.DB, first []int64) (none struct{}, err error) {
 			if len(first) > 0 {
 				err = fetch.Wrap(lane.Describe(f.Key), recordDrift(ctx, d, db, f))

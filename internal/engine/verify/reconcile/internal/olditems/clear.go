@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/core/sums"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
@@ -89,7 +89,7 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	if err := errors.Join(r.Allowance().Spend(ctx, lane.RequestsFor(responses), 0), c.judge(ctx, responses)); err != nil {
 		return done, r.clearing.waste(err)
 	}
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	if done.Cleared, err = apply(ctx, store, age, store.Clear, c.clear); refused.Keep(err) == nil {
 		done.Credited, err = apply(ctx, store, age, store.Credit, c.credit)
 		if refused.Keep(err) == nil {
@@ -132,10 +132,10 @@ const (
 
 // apply writes findings, and returns how many items it changed.
 //
-// Errors: apart.RowErrors, after all other items are done.
+// Errors: stuckrows.RowErrors, after all other items are done.
 func apply(ctx context.Context, store *machine.Store, age machine.Age,
 	write func(context.Context, machine.Finding) ([]int64, error), findings []machine.Finding) (changed int, err error) {
-	var refused apart.RowErrors
+	var refused stuckrows.RowErrors
 	for try := 0; len(findings) > 0 && try < applyTries; try++ {
 		if try > 0 && wait.For(ctx, applyPause) != nil {
 			return changed, ctx.Err()
@@ -153,7 +153,7 @@ func apply(ctx context.Context, store *machine.Store, age machine.Age,
 					return changed, err
 				}
 				rest := slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
-					return slices.Contains(written, id) || slices.ContainsFunc(refused, func(e *apart.RowError) bool { return e.ID == id })
+					return slices.Contains(written, id) || slices.ContainsFunc(refused, func(e *stuckrows.RowError) bool { return e.ID == id })
 				})
 				if len(rest) == 0 {
 					continue
@@ -170,7 +170,7 @@ func apply(ctx context.Context, store *machine.Store, age machine.Age,
 	}
 	for _, f := range findings {
 		for _, id := range f.IDs {
-			refused = append(refused, &apart.RowError{ID: id, Err: apart.ErrUnchanged})
+			refused = append(refused, &stuckrows.RowError{ID: id, Err: stuckrows.ErrUnchanged})
 		}
 	}
 	return changed, refused.Or(nil)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
@@ -144,7 +144,7 @@ func (c *clearance) makeUp(k lane.Key, b *oldBucket, formula ledger.Formula, fou
 const refusedRest = 30 * time.Second
 
 // postpone takes back the decision of the buckets with refused rows. Asking again costs a request, so they rest.
-func (c *clearance) postpone(refused apart.RowErrors) {
+func (c *clearance) postpone(refused stuckrows.RowErrors) {
 	if len(refused) == 0 {
 		return
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/doubt"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
@@ -57,7 +57,7 @@ func HurryInDoubt(ctx context.Context, r *lane.Run, s compare.Scope, candidates 
 const mostHurried = 10_000
 
 const hasDoubtsSQL = `
-SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + doubt.SQL + `)`
+SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + lostcommits.SQL + `)`
 
 func hasDoubts(ctx context.Context, d *lane.Shard) (bool, error) {
 	return fetch.Value[bool](ctx, d.DB, "look for items of a lost history", hasDoubtsSQL, d.Config.Exporter)

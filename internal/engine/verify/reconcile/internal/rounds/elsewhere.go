@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weir-relay/weir/internal/core/apart"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
@@ -56,8 +56,8 @@ func confirmElsewhere(ctx context.Context, d *lane.Shard, items []int64) error {
 	confirm := func(tx machine.DB, some []machine.Ref) ([]int64, error) {
 		return machine.NewStore(tx, machine.DefaultPolicy()).ConfirmEach(ctx, some)
 	}
-	_, err = apart.Each(ctx, d.DB, claims, func(r machine.Ref) int64 { return r.ID }, confirm)
-	if errors.As(err, new(apart.RowErrors)) {
+	_, err = stuckrows.Each(ctx, d.DB, claims, func(r machine.Ref) int64 { return r.ID }, confirm)
+	if errors.As(err, new(stuckrows.RowErrors)) {
 		return nil
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/apart"
+	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
@@ -41,7 +41,7 @@ func (r *Round) CompareWaiting(ctx context.Context) error {
 	}
 	compared := r.compareOldest(ctx)
 	tidied := r.Each(func(d *lane.Shard) error { return removeOld(ctx, d, r.Number) })
-	if compared != nil && !errors.As(compared, new(apart.RowErrors)) {
+	if compared != nil && !errors.As(compared, new(stuckrows.RowErrors)) {
 		return errors.Join(compared, tidied)
 	}
 	return errors.Join(compared, tidied, r.Shards[1:].Each(func(d *lane.Shard) error {

@@ -1,0 +1,37 @@
+// Package onpurpose says which open items wait on purpose. Their wait is no lag: its cause has a problem of its own, or
+// ends by itself. So gauges and status judge a lane by its other items.
+package onpurpose
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+)
+
+// TwoSubscriptions is the code of an item that two subscriptions, prices or contracts would each bill.
+const TwoSubscriptions = "two_subscriptions"
+
+// OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A correction does until its original has
+// an outcome: if that is late, the original is the lag. So does a level for the one before it. An item that no relay
+// looks at on time is late like any other.
+const OnPurposeSQL = `
+(d.open AND split_part(d.last_error, ':', 1) IN ('` + TwoSubscriptions + `', 'original_open', 'original_uncertain', 'earlier_level')
+        AND d.next_attempt_at > now() - interval '5 minutes') IS TRUE`
+
+// lagSQL reads the items that wait on purpose, and one more.
+const lagSQL = `
+SELECT coalesce(max(extract(epoch FROM clock_timestamp() - o.since)), 0)::float8
+  FROM (SELECT d.id FROM weir.deliveries d
+         WHERE d.open AND (d.exporter, d.id) >= ($1::text, $2::bigint) AND d.exporter <= $1::text
+           AND NOT ` + OnPurposeSQL + `
+         ORDER BY d.exporter, d.id
+         LIMIT 1) d,
+       LATERAL (SELECT CASE WHEN isfinite(o.due_at) THEN o.due_at ELSE o.inserted_at END AS since
+                  FROM weir.outbox o WHERE o.id = d.id LIMIT 1) o`
+
+// Lag returns the age of a lane's first open item that doesn't wait on purpose, from an id on, or 0 if there is none.
+func Lag(ctx context.Context, db fetch.DB, lane string, from int64) (time.Duration, error) {
+	seconds, err := fetch.Value[float64](ctx, db, "read the lag behind held items", lagSQL, lane, from)
+	return max(0, time.Duration(seconds*float64(time.Second))), err
+}
