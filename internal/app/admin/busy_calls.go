@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -60,8 +60,8 @@ func (l *Lane) adviseOnBusyCalls(age time.Duration) {
 	case l.Delay != nil && l.Delay.Code == "delayed.behind":
 		l.Delay.Fix = advice + " " + l.Delay.Fix
 	case l.Delay == nil && l.Waiting != nil:
-		problem := health.New("delayed.behind", health.Info, advice,
+		problem := problem.New("delayed.behind", problem.Info, advice,
 			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
-		l.Delay = &Delay{Problem: problem.In(l.Lane), Brief: "behind"}
+		l.Delay = &Delay{Case: problem.In(l.Lane), Brief: "behind"}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -66,7 +66,7 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
 		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
 		"by default, only positive integers for a sum or a count do, with a live key, and while weir reads the error reports.", deref(l.Sent))
-	level := health.Info
+	level := problem.Info
 	if failure := l.streamFailure(); failure != "" {
 		wait := "Its items wait for single calls, since Stripe's meter event stream takes none"
 		if l.Streamed {
@@ -77,18 +77,18 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 			"relays reach the stream's host. They then go on by themselves."
 		hasBacklog := float64(deref(l.Waiting)) > busyCustomerBacklog*max(deref(l.Sent), 1)
 		if age >= streamFailsAfter && (hasBacklog || l.Streamed) {
-			level = health.Warn
+			level = problem.Warn
 		}
 	}
 	switch {
 	case l.Delay != nil && l.Delay.Code == "delayed.behind":
 		l.Delay.Fix = advice + " " + l.Delay.Fix
-		if l.Delay.Level == health.Info {
+		if l.Delay.Level == problem.Info {
 			l.Delay.Level = level
 		}
 	case l.Delay == nil && l.Waiting != nil:
-		problem := health.New("delayed.behind", level, advice,
+		problem := problem.New("delayed.behind", level, advice,
 			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
-		l.Delay = &Delay{Problem: problem.In(l.Lane), Brief: "behind"}
+		l.Delay = &Delay{Case: problem.In(l.Lane), Brief: "behind"}
 	}
 }

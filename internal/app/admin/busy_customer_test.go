@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -44,7 +44,7 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 		f.Slot.Active = true
 		f.add(l)
 		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "take Stripe's stream")
-		needs := l.Level() != health.Info
+		needs := l.Level() != problem.Info
 		if advised != c.advised || needs != c.needs {
 			t.Errorf("%s: got %+v", name, l.Delay)
 		}

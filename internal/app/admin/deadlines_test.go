@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -64,7 +64,7 @@ UPDATE weir.outbox SET inserted_at = now() - interval '1 hour';`+c.setUp)
 			if err != nil {
 				t.Fatal(err)
 			}
-			wanted := func(p health.Problem) bool { return p.Code == c.code && (p.By != nil) == c.deadline }
+			wanted := func(p problem.Case) bool { return p.Code == c.code && (p.By != nil) == c.deadline }
 			if all := o.Problems(); !slices.ContainsFunc(all, wanted) {
 				t.Errorf("want %s with a deadline: %v; got %+v", c.code, c.deadline, all)
 			}

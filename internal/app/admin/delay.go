@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
@@ -25,7 +25,7 @@ const (
 
 // Delay says why a lane's items wait.
 type Delay struct {
-	health.Problem
+	problem.Case
 	Brief string // for a table
 }
 
@@ -82,10 +82,10 @@ func (p progress) cause() string {
 func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
 	d := &Delay{Brief: "behind"}
-	d.Problem = health.New("delayed.behind", health.Warn,
+	d.Case = problem.New("delayed.behind", problem.Warn,
 		fmt.Sprintf("`weir show %d` says what holds that item up, and `weir top` how fast the lane sends.", p.First),
 		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age))
-	d.Subject = health.Subject{Lane: p.Lane, Customer: p.longest.Key}
+	d.Subject = problem.Subject{Lane: p.Lane, Customer: p.longest.Key}
 	d.Item = p.First
 	d.By = p.Closes
 	if p.failing > 0 {
@@ -112,7 +112,7 @@ func (p progress) delay(now time.Time) *Delay {
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
 		d.Code = "delayed.doubled"
-		d.Level = health.Info
+		d.Level = problem.Info
 		d.By = nil
 		d.Brief = "holds a customer's usage"
 		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
@@ -126,13 +126,13 @@ func (p progress) delay(now time.Time) *Delay {
 		d.Fix = "weir keeps trying. If this lasts, check whether " + p.provider + " is down, and whether the relays' hosts " +
 			"reach the lane's URL."
 		if now.Sub(p.unanswered) <= outageAfter && age <= behindAfter {
-			d.Level = health.Info
+			d.Level = problem.Info
 			d.By = nil
 		}
 	case p.failing == 0 && age <= behindAfter:
 		return nil
 	case age <= behindAfter:
-		d.Level, d.By, d.Text = health.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
+		d.Level, d.By, d.Text = problem.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
 	case p.failing == 0 && p.catchUp > 0:
 		d.Fix = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + ". " + d.Fix
 	}

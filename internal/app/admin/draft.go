@@ -24,7 +24,7 @@ type draft struct {
 	causes  causes
 	sends   sends
 	word    word
-	risked  map[int64]bool // see doubt.Risked
+	risked  map[int64]bool // see inspect.Risked
 
 	originals []int64    // of the items that would be sent again
 	keyed     keyedItems // those that would be sent, now or after a hold

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
@@ -288,18 +288,18 @@ func (l *Lane) Standstill() string {
 }
 
 // Level returns how much the lane's standstill matters.
-func (l *Lane) Level() health.Level {
+func (l *Lane) Level() problem.Level {
 	switch {
 	case !l.Runs() && l.Since != nil, l.Paused != nil && !l.MendsItself():
-		return health.Bad
+		return problem.Bad
 	case l.HaltedBy != 0 || l.Paused != nil || l.PausedBy != nil:
-		return health.Warn
+		return problem.Warn
 	case l.Delay != nil:
 		return l.Delay.Level
 	case l.StalledInTable():
-		return health.Warn
+		return problem.Warn
 	}
-	return health.Info
+	return problem.Info
 }
 
 // failure returns the last error of a paused lane that doesn't bill, or "". Such lanes pause for many more causes than the

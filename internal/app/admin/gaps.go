@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -71,7 +71,7 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 		}
 	}
 	if len(counted) == 0 && s.Accepted != nil {
-		behind := slices.ContainsFunc(s.Problems, func(p health.Problem) bool { return p.Kind() == "unverified" })
+		behind := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Family() == "unverified" })
 		counted = unconfirmed(f, *s.Accepted, !behind)
 	}
 	return append(append(gaps, counted...), invoiced...)

@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // Usage that waits for a fault of the database is owed. Nobody is told to give it up.
 func TestNoWriteOffForAFault(t *testing.T) {
-	unreadable := []health.Problem{{Code: "payers.view"}}
+	unreadable := []problem.Case{{Code: "payers.view"}}
 	for _, c := range []struct {
 		reason   string
-		problems []health.Problem
+		problems []problem.Case
 		offered  bool
 	}{
 		{"no_customer", nil, true},

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
@@ -49,7 +49,7 @@ var stoppedSources = map[string]string{
 func (o *Overview) interruptions() []interruption {
 	all := o.relayInterruptions()
 	for _, p := range o.Needs {
-		if why := stoppedSources[p.Code]; why != "" && p.Level != health.Info {
+		if why := stoppedSources[p.Code]; why != "" && p.Level != problem.Info {
 			all = append(all, interruption{extent: stopsSome, since: deref(p.Since), why: why})
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
@@ -150,7 +150,7 @@ const (
 
 // wrongBill is the unsettled lines of one meter that have the same fault, and unless that is shared, one customer.
 type wrongBill struct {
-	health.Subject
+	problem.Subject
 	fault     verdict.Code
 	customers []string
 	lines     int
@@ -161,7 +161,7 @@ type wrongBill struct {
 	aboveLimit bool
 }
 
-func (b wrongBill) problem() health.Problem {
+func (b wrongBill) problem() problem.Case {
 	fault := cmp.Or(lineFaults[b.fault], sharedFaults[b.fault])
 	first := b.customers[0]
 	whom := "customer `" + first + "`"
@@ -180,7 +180,7 @@ func (b wrongBill) problem() health.Problem {
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand
-	p := health.New("invoice."+string(b.fault), health.Bad, fix, "For %s, %s of `%s` %s.",
+	p := problem.New("invoice."+string(b.fault), problem.Bad, fix, "For %s, %s of `%s` %s.",
 		whom, b.lacks.Abs(), b.Meter, fault.what)
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(b.lines) + " " + p.Text
@@ -225,7 +225,7 @@ const (
 
 // invoiceProblems returns a problem for each of the latest wrong bills, and one for all others. It also returns the
 // lines that it has read, and corrects the counts in lanes: see awaitAnswers.
-func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []health.Problem, _ []store.Stored) {
+func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (all []problem.Case, _ []store.Stored) {
 	total := lanes.Total()
 	if total.Unsettled == 0 {
 		return nil, nil
@@ -235,7 +235,7 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 		err = db.awaitAnswers(ctx, lanes, lines)
 	}
 	if err != nil {
-		all = append(all, health.Unchecked("Invoice lines", err))
+		all = append(all, problem.Unchecked("Invoice lines", err))
 	}
 	rest := lanes.Total().Unsettled
 	bills := wrongBills(lines)
@@ -244,8 +244,8 @@ func (db *Database) invoiceProblems(ctx context.Context, lanes InvoiceLanes) (al
 		rest -= b.lines
 	}
 	if rest > 0 {
-		all = append(all, health.Problem{
-			Code: "invoice.differs", Level: health.Bad, Unbilled: true, Text: linesDiffer(rest),
+		all = append(all, problem.Case{
+			Code: "invoice.differs", Level: problem.Bad, Unbilled: true, Text: linesDiffer(rest),
 			Fix: "`weir invoices late` shows the customers, amounts and causes, and how to settle them.",
 		})
 	}
@@ -279,7 +279,7 @@ func wrongBills(lines []store.Stored) (bills []wrongBill) {
 		if l.Settling {
 			continue
 		}
-		of := wrongBill{Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter}, fault: otherDifference}
+		of := wrongBill{Subject: problem.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter}, fault: otherDifference}
 		for _, c := range l.Causes {
 			if _, named := lineFaults[c.Code]; named || c.Code == onVoid || c.Code == onDraft {
 				of.fault = c.Code

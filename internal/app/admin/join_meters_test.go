@@ -3,21 +3,21 @@ package admin
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 func TestJoinMeters(t *testing.T) {
-	lacks := func(customer, meter, amount string) health.Problem {
-		p := health.New("invoice.no_subscription", health.Bad, "Run `weir invoices write-off --meter "+meter+"`.",
+	lacks := func(customer, meter, amount string) problem.Case {
+		p := problem.New("invoice.no_subscription", problem.Bad, "Run `weir invoices write-off --meter "+meter+"`.",
 			"%s of `%s` isn't billed.", amount, meter)
-		p.Subject = health.Subject{Customer: customer, Meter: meter}
+		p.Subject = problem.Subject{Customer: customer, Meter: meter}
 		return p
 	}
 	otherStep := lacks("cus_1", "d", "1")
 	otherStep.Fix = "Refund it."
-	apart := []health.Problem{lacks("cus_2", "b", "5"), lacks("cus_1", "a", "9"), otherStep}
+	apart := []problem.Case{lacks("cus_2", "b", "5"), lacks("cus_1", "a", "9"), otherStep}
 
-	got := joinMeters(append([]health.Problem{lacks("cus_1", "a", "5"), lacks("cus_1", "b", "5"), lacks("cus_1", "c", "7")}, apart...))
+	got := joinMeters(append([]problem.Case{lacks("cus_1", "a", "5"), lacks("cus_1", "b", "5"), lacks("cus_1", "c", "7")}, apart...))
 	if len(got) != 1+len(apart) {
 		t.Fatalf("got %+v", got)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -189,7 +189,7 @@ type Group struct {
 	Overtaken *Overtaken `json:"overtaken,omitempty"`
 
 	settled bool             // its usage is written off; likewise
-	first   health.Subject   // of its first item
+	first   problem.Subject  // of its first item
 	value   string           // likewise
 	byLane  map[string]int64 // divides Items
 }
@@ -257,7 +257,7 @@ func Queue(ctx context.Context, db machine.DB) (*Waiting, error) {
 		w.Items += q.Items
 		w.Groups = append(w.Groups, Group{
 			Reason: ReasonFor(q.State, q.Code), State: q.State, Lanes: q.Lanes, Items: q.Items, Oldest: q.Oldest,
-			first: health.Subject{Tenant: q.Tenant, Meter: q.Meter}, value: q.Value, byLane: q.ByLane,
+			first: problem.Subject{Tenant: q.Tenant, Meter: q.Meter}, value: q.Value, byLane: q.ByLane,
 		})
 	}
 	noteDatedAhead(ctx, db, w)

@@ -9,18 +9,18 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
 
 // decisions returns the largest group of the queue, and the rest of it.
-func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem) {
+func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) {
 	if len(queue.Groups) == 0 {
 		return nil
 	}
-	add := func(n health.Problem, uncertain bool, groups ...Group) {
-		n.Level = health.Warn
+	add := func(n problem.Case, uncertain bool, groups ...Group) {
+		n.Level = problem.Warn
 		for _, g := range groups {
 			n.Urgent = n.Urgent || g.State == machine.Uncertain
 			n.Unbilled = n.Unbilled || f.unbilled(g)
@@ -47,7 +47,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []health.Problem
 	}
 	n := rest[0].problem("queue.items")
 	if len(rest) > 1 {
-		n = health.Problem{Code: "queue.items", Fix: "Run `weir queue`, which has the step for each.",
+		n = problem.Case{Code: "queue.items", Fix: "Run `weir queue`, which has the step for each.",
 			Text: fmt.Sprintf("%s for a decision: %s.", agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))}
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].exemplify(n, queue.Items-g.Items)
 	}
@@ -64,8 +64,8 @@ func (g Group) Counted() string {
 }
 
 // problem describes the group's items.
-func (g Group) problem(code string) health.Problem {
-	p := health.Problem{Code: code, Since: &g.Oldest, Fix: g.Advice() + "."}
+func (g Group) problem(code string) problem.Case {
+	p := problem.Case{Code: code, Since: &g.Oldest, Fix: g.Advice() + "."}
 	p.Text = fmt.Sprintf("%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
 	return g.exemplify(p, g.Items)
 }
@@ -87,7 +87,7 @@ func listGroups(groups []Group) string {
 func (g Group) mayBeBilled() bool { return g.State == machine.Uncertain && g.Fate != Delivered }
 
 // exemplify names the group's first item in a problem of so many items. Only a single item's value is the amount.
-func (g Group) exemplify(p health.Problem, items int64) health.Problem {
+func (g Group) exemplify(p problem.Case, items int64) problem.Case {
 	p.Subject = g.first
 	if items > 1 {
 		p.Text += " One is " + p.Whose() + "."
@@ -103,10 +103,10 @@ func (g Group) exemplify(p health.Problem, items int64) health.Problem {
 }
 
 // differences returns the hours that differ, and the usage that is held.
-func differences(s *monitor.Safety, provider string) (all []health.Problem) {
+func differences(s *monitor.Safety, provider string) (all []problem.Case) {
 	if s.Differ > 0 {
-		n := health.Problem{Code: "drift.hours", Level: health.Warn, Broken: true, By: &s.Oldest[0].Closes, Text: agreeing(s.Differ, "hour differs", "hours differ") + " from " + provider + "'s sums."}
-		n.Subject = health.Subject{Meter: s.Oldest[0].Meter, Customer: s.Oldest[0].Customer}
+		n := problem.Case{Code: "drift.hours", Level: problem.Warn, Broken: true, By: &s.Oldest[0].Closes, Text: agreeing(s.Differ, "hour differs", "hours differ") + " from " + provider + "'s sums."}
+		n.Subject = problem.Subject{Meter: s.Oldest[0].Meter, Customer: s.Oldest[0].Customer}
 		n.Amount = s.Oldest[0].Surplus.Abs().String()
 		if s.Differ >= monitor.Most {
 			n.Text = "At least " + n.Text
@@ -135,7 +135,7 @@ func differences(s *monitor.Safety, provider string) (all []health.Problem) {
 		all = append(all, n)
 	}
 	if s.Dropped > 0 {
-		all = append(all, health.Problem{Code: "drift.dropped", Level: health.Warn, Broken: true, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
+		all = append(all, problem.Case{Code: "drift.dropped", Level: problem.Warn, Broken: true, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
 			Fix: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
 	}
 	all = append(all, streamProblems(s)...)
@@ -159,11 +159,11 @@ func byCause(all []monitor.Held) (groups [][]monitor.Held) {
 }
 
 // heldProblem describes the usage that is held for one cause. Its Subject and Amount are those of the first meter.
-func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
+func heldProblem(s *monitor.Safety, held []monitor.Held) problem.Case {
 	first := held[0]
 	why := HeldFor(first.Reason).InLane(first.RowLane).ForMeter(first.Meter)
-	n := health.Problem{Code: "held." + why.Code, Level: health.Warn, Unbilled: true, Fix: why.Mend}
-	n.Subject = health.Subject{Meter: first.Meter, Tenant: first.Tenant}
+	n := problem.Case{Code: "held." + why.Code, Level: problem.Warn, Unbilled: true, Fix: why.Mend}
+	n.Subject = problem.Subject{Meter: first.Meter, Tenant: first.Tenant}
 	n.Amount = first.Amount
 	var meters []string
 	var parts []unbilled.Part
@@ -177,8 +177,8 @@ func heldProblem(s *monitor.Safety, held []monitor.Held) health.Problem {
 	if slices.ContainsFunc(held, func(h monitor.Held) bool { return h.Tenant != "" }) {
 		n.Text += " That is " + sanitize.Line(unbilled.Add(parts).Whose()) + "."
 	}
-	unread := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == "payers.view" })
-	asked := slices.IndexFunc(s.Problems, func(p health.Problem) bool { return p.Code == config.MeterQuestion && p.Meter == first.Meter })
+	unread := slices.IndexFunc(s.Problems, func(p problem.Case) bool { return p.Code == "payers.view" })
+	asked := slices.IndexFunc(s.Problems, func(p problem.Case) bool { return p.Code == config.MeterQuestion && p.Meter == first.Meter })
 	switch {
 	case (why.Code == "unknown_meter" || why.Code == "meter_question") && asked >= 0:
 		n.Fix = s.Problems[asked].Fix + "."
@@ -208,7 +208,7 @@ func heldParts(h monitor.Held) (parts []unbilled.Part) {
 }
 
 // unverifiable returns the lanes whose comparison with the provider's sums fails.
-func unverifiable(f *Flow) (all []health.Problem) {
+func unverifiable(f *Flow) (all []problem.Case) {
 	for _, l := range f.Lanes {
 		i := slices.IndexFunc(l.Relays, func(r LaneRelay) bool {
 			return r.Report != nil && r.Report.Verifying != nil && r.Report.Verifying.Error != ""
@@ -217,14 +217,14 @@ func unverifiable(f *Flow) (all []health.Problem) {
 			continue
 		}
 		v := l.Relays[i].Report.Verifying
-		n := health.Problem{Code: "unverified.sums", Level: health.Warn, Cause: v.Error,
+		n := problem.Case{Code: "unverified.sums", Level: problem.Warn, Cause: v.Error,
 			Fix:  "weir tries again by itself. If this lasts, check the lane's key and the provider's status page.",
 			Text: fmt.Sprintf("The items of lane `%s` can't be compared with %s's sums. They are still sent.", l.Lane, l.Provider())}.In(l.Lane)
 		if v.Denied {
 			n.Fix = "Grant the permission, or set `reconcile.enabled` to false."
 		}
 		if v.Denied && v.Required {
-			n.Level, n.Broken = health.Bad, true
+			n.Level, n.Broken = problem.Bad, true
 		}
 		all = append(all, n)
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
@@ -29,7 +29,7 @@ func (f *Flow) stoppedByProvider(name string) *Lane {
 
 // followsFromPause reports whether a problem says only that something else fails at a provider which has stopped its
 // lane. If the problem outlasts the pause, it is shown again.
-func (f *Flow) followsFromPause(p health.Problem) bool {
+func (f *Flow) followsFromPause(p problem.Case) bool {
 	l := f.stoppedByProvider(p.Lane)
 	if l == nil {
 		return false
@@ -45,7 +45,7 @@ func (f *Flow) followsFromPause(p health.Problem) bool {
 
 // joinMeters returns the problems, with one for all meters that have the same problem and the same fix. That one keeps the
 // place, the Meter and the Amount of the first.
-func joinMeters(problems []health.Problem) []health.Problem {
+func joinMeters(problems []problem.Case) []problem.Case {
 	var groups []meterGroup
 	for _, p := range problems {
 		if i := slices.IndexFunc(groups, func(g meterGroup) bool { return g.takes(p) }); i >= 0 {
@@ -54,7 +54,7 @@ func joinMeters(problems []health.Problem) []health.Problem {
 			groups = append(groups, meterGroup{p})
 		}
 	}
-	joined := make([]health.Problem, len(groups))
+	joined := make([]problem.Case, len(groups))
 	for i, g := range groups {
 		joined[i] = g.problem()
 	}
@@ -62,11 +62,11 @@ func joinMeters(problems []health.Problem) []health.Problem {
 }
 
 // meterGroup is problems of different meters that need the same step.
-type meterGroup []health.Problem
+type meterGroup []problem.Case
 
-func (g meterGroup) takes(p health.Problem) bool {
+func (g meterGroup) takes(p problem.Case) bool {
 	first := g[0]
-	hasMeter := func(q health.Problem) bool { return q.Meter == p.Meter }
+	hasMeter := func(q problem.Case) bool { return q.Meter == p.Meter }
 	if p.Meter == "" || first.Meter == "" || slices.ContainsFunc(g, hasMeter) {
 		return false
 	}
@@ -78,7 +78,7 @@ func (g meterGroup) takes(p health.Problem) bool {
 // textsJoined is how many meters of a group keep their own sentences.
 const textsJoined = 5
 
-func (g meterGroup) problem() health.Problem {
+func (g meterGroup) problem() problem.Case {
 	joined := g[0]
 	if len(g) == 1 {
 		return joined

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
 )
 
-func codesOfNeeds(problems []health.Problem) (codes []string) {
+func codesOfNeeds(problems []problem.Case) (codes []string) {
 	for _, p := range problems {
 		codes = append(codes, p.Code)
 	}
@@ -46,10 +46,10 @@ func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 // While a provider stops a lane, what else fails at that provider is no further thing to do.
 func TestPauseStandsForItsEffects(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	effects := []health.Problem{
-		health.New("periods.failing", health.Bad, "", "in the lane").In("stripe"),
-		health.New("periods.failing", health.Warn, "", "in another lane").In("other"),
-		health.New("account.credentials_refused", health.Warn, "", "the key").In("stripe"),
+	effects := []problem.Case{
+		problem.New("periods.failing", problem.Bad, "", "in the lane").In("stripe"),
+		problem.New("periods.failing", problem.Warn, "", "in another lane").In("other"),
+		problem.New("account.credentials_refused", problem.Warn, "", "the key").In("stripe"),
 	}
 	for name, tt := range map[string]struct {
 		paused  string

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // pauseNotice is how long before the end of a horizon a person's pause needs somebody.
@@ -63,10 +63,10 @@ func (db *Database) horizonOf(l *Lane) time.Duration {
 
 // PauseProblem describes the pause of a lane that has PausedBy. It needs a person if a horizon is near, and warns if
 // usage waits.
-func (f *Flow) PauseProblem(l *Lane) health.Problem {
+func (f *Flow) PauseProblem(l *Lane) problem.Case {
 	pause := l.PausedBy
 	resume := "`weir resume " + sanitize.Argument(l.Lane) + "`"
-	p := health.New("paused.operator", health.Info, "Nothing is lost, and the order is kept. "+resume+" ends the pause.",
+	p := problem.New("paused.operator", problem.Info, "Nothing is lost, and the order is kept. "+resume+" ends the pause.",
 		"%s paused lane `%s` %s ago: %s. %s.", pause.Actor, l.Lane, units.Age(f.Age(pause.Since)),
 		strings.TrimSuffix(pause.Reason, "."), openItems(l, "waits", "wait")).In(l.Lane)
 	p.Since = &pause.Since
@@ -82,20 +82,20 @@ func (f *Flow) PauseProblem(l *Lane) health.Problem {
 		p.Resend = true
 	case !f.types.onlyMessages(l.Lane) && l.WaitingSince() != nil:
 		p.Code = "paused.deadline"
-		p.Level = health.Warn
+		p.Level = problem.Warn
 		p.Fix = "Usage that waits misses its invoice if that closes meanwhile: run " + resume + " as soon as you can."
 		return p
 	default:
 		return p
 	}
 	p.Code = "paused.deadline"
-	p.Level = health.Bad
+	p.Level = problem.Bad
 	p.Broken = true
 	return p
 }
 
 // operatorPauses returns the pauses that people have made.
-func operatorPauses(f *Flow) (all []health.Problem) {
+func operatorPauses(f *Flow) (all []problem.Case) {
 	for _, l := range f.Lanes {
 		if l.PausedBy == nil {
 			continue

@@ -7,14 +7,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
 // that is embedded in another program.
-func announced(f *Flow) (all []health.Problem) {
+func announced(f *Flow) (all []problem.Case) {
 	type cause struct{ lane, why string }
 	listed := map[cause]bool{}
 	for _, r := range f.Relays {
@@ -30,7 +30,7 @@ func announced(f *Flow) (all []health.Problem) {
 			}
 			if waits != "" && !r.Silent && !listed[c] { // a silent relay can't take back what has been fixed since
 				listed[c] = true
-				all = append(all, health.New("trouble.lane", health.Bad, "Search that relay's log for the lane's name, and follow the hint there.",
+				all = append(all, problem.New("trouble.lane", problem.Bad, "Search that relay's log for the lane's name, and follow the hint there.",
 					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if sendsElsewhere(l) {
@@ -39,11 +39,11 @@ func announced(f *Flow) (all []health.Problem) {
 				if l.Aside == home.NeedsName {
 					fix = home.NameAdvice
 				}
-				all = append(all, health.New("trouble.destination", health.Bad, fix,
+				all = append(all, problem.New("trouble.destination", problem.Bad, fix,
 					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
-				all = append(all, health.Problem{Code: "copy.identities", Level: health.Bad,
+				all = append(all, problem.Case{Code: "copy.identities", Level: problem.Bad,
 					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
 					Item: l.ElsewhereItem,
 					Fix:  sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind)}.In(name))
@@ -74,11 +74,11 @@ func sentElsewhereFix(item int64, kind string) string {
 }
 
 // reported returns the problems in the relays' reports, each once.
-func reported(f *Flow) []health.Problem {
-	var all []health.Problem
+func reported(f *Flow) []problem.Case {
+	var all []problem.Case
 	for _, r := range f.Relays {
 		for _, p := range deref(r.Report).Problems {
-			same := func(q health.Problem) bool {
+			same := func(q problem.Case) bool {
 				q.Since = p.Since
 				return q == p
 			}
@@ -91,12 +91,12 @@ func reported(f *Flow) []health.Problem {
 }
 
 // deadRelays returns the relays that are missing while others do the work.
-func deadRelays(f *Flow) (all []health.Problem) {
+func deadRelays(f *Flow) (all []problem.Case) {
 	if !f.Runs() {
 		return nil
 	}
 	for _, r := range f.Dead {
-		p := health.New("stopped.one_relay", health.Warn,
+		p := problem.New("stopped.one_relay", problem.Warn,
 			"Start it again, or another in its place. If you mean to run fewer relays, restart one of the others.",
 			"Relay `%s` has died or lost the database, and none has replaced it. The others go on.", r.Owner)
 		p.Since = &r.SeenAt
@@ -109,8 +109,8 @@ func deadRelays(f *Flow) (all []health.Problem) {
 const mostRetained = 4 << 30
 
 // slotAtRisk asks the server, not the relays: a slot keeps most WAL when none of them runs.
-func slotAtRisk(f *Flow) []health.Problem {
-	n := health.Problem{Code: "slot.at_risk", Level: health.Warn}
+func slotAtRisk(f *Flow) []problem.Case {
+	n := problem.Case{Code: "slot.at_risk", Level: problem.Warn}
 	switch s := deref(f.Slot); {
 	case s.Lost:
 		n.Text = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name)
@@ -135,5 +135,5 @@ func slotAtRisk(f *Flow) []health.Problem {
 	if !f.Slot.Lost && !f.Slot.Active {
 		n.Fix = "Nobody reads the slot. Start a relay; if one runs, `weir doctor` says why it doesn't read."
 	}
-	return []health.Problem{n}
+	return []problem.Case{n}
 }

@@ -5,24 +5,24 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/unvouched"
 )
 
 // streamProblems returns what Stripe's meter event stream may have dropped, and what keeps weir from learning of that.
-func streamProblems(s *monitor.Safety) (all []health.Problem) {
+func streamProblems(s *monitor.Safety) (all []problem.Case) {
 	if len(s.Unvouched) > 0 {
-		all = append(all, health.New("unverified.streamed", health.Info,
+		all = append(all, problem.New("unverified.streamed", problem.Info,
 			"Relays compare them with Stripe's sums once their hour is over. Those that it lacks then wait in `weir queue`, "+
 				"for `weir replace`. Don't send them again before.",
 			"%s They took its stream just before it refused a single call.", mayBeDropped(s.Unvouched)))
 	}
 	for _, r := range s.ReportsRefused {
-		level, effect := health.Info, "So its items wait for single calls, instead of taking the stream."
+		level, effect := problem.Info, "So its items wait for single calls, instead of taking the stream."
 		if r.Needed {
-			level, effect = health.Warn, "So only the sums and the invoices show which events Stripe drops."
+			level, effect = problem.Warn, "So only the sums and the invoices show which events Stripe drops."
 		}
-		all = append(all, health.New("unverified.reports", level,
+		all = append(all, problem.New("unverified.reports", level,
 			"Give the key the permission to read events, or use a secret key. Relays notice that by themselves.",
 			"The key of lane `%s` may not read Stripe's error reports. %s", r.Lane, effect).In(r.Lane))
 	}

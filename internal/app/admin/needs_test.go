@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/relay"
@@ -27,7 +27,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	}
 	var kinds []string
 	for _, n := range needsOf(f, s, &Waiting{Groups: []Group{{}}}, nil) {
-		kinds = append(kinds, n.Kind())
+		kinds = append(kinds, n.Family())
 	}
 	if want := []string{"stopped", "held", "reason", "held"}; !slices.Equal(kinds, want) {
 		t.Errorf("got %v, want %v", kinds, want)
@@ -36,11 +36,11 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 
 func TestNeedsWithoutADeadline(t *testing.T) {
 	by := new(time.Unix(1e9, 0))
-	want := []health.Problem{
-		{Code: "lost", Level: health.Bad},
-		{Code: "reason", Level: health.Warn, By: by},
-		{Code: "counts", Level: health.Warn},
-		{Code: "delayed", Level: health.Info, By: by},
+	want := []problem.Case{
+		{Code: "lost", Level: problem.Bad},
+		{Code: "reason", Level: problem.Warn, By: by},
+		{Code: "counts", Level: problem.Warn},
+		{Code: "delayed", Level: problem.Info, By: by},
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)
@@ -82,7 +82,7 @@ func TestDriftIsOneProblem(t *testing.T) {
 	if got := losses(f, &monitor.Safety{}); len(got) != 1 {
 		t.Errorf("before an inspection: got %v", got)
 	}
-	if got := losses(f, &monitor.Safety{Problems: []health.Problem{{Code: "usage.drift"}}}); got != nil {
+	if got := losses(f, &monitor.Safety{Problems: []problem.Case{{Code: "usage.drift"}}}); got != nil {
 		t.Errorf("beside the inspection's problem: got %v", got)
 	}
 }

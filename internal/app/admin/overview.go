@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
@@ -29,9 +29,9 @@ type Overview struct {
 	Lost  *int64 `json:"lost"`
 	Twice *int64 `json:"billed_twice"`
 	// Unbilled are the items of the queue, and the Unserved ones, whose lane no relay has.
-	Unbilled *int64           `json:"not_billed"`
-	Unserved int64            `json:"without_a_lane"`
-	Needs    []health.Problem `json:"needs"`
+	Unbilled *int64         `json:"not_billed"`
+	Unserved int64          `json:"without_a_lane"`
+	Needs    []problem.Case `json:"needs"`
 	// Usage is all that isn't billed until somebody acts, also that of the items in the queue. With an Err, it may lack some.
 	Usage unbilled.Usage `json:"unbilled_usage"`
 	*Flow
@@ -61,7 +61,7 @@ const (
 
 const quick = 3 * time.Second
 
-func (db *Database) inspect(ctx context.Context, slot string) []health.Problem {
+func (db *Database) inspect(ctx context.Context, slot string) []problem.Case {
 	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
 	return append(in.Problems(ctx), in.MeterProblems(ctx)...)
 }
@@ -116,7 +116,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	invoices, lines := db.invoiceProblems(ctx, differing)
 	o.Needs = needsOf(f, s, queue, append(invoices, questions...))
 	if orderErr != nil {
-		o.Needs = append(o.Needs, health.Unchecked("Whether later messages have overtaken these", orderErr))
+		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken these", orderErr))
 	}
 	db.addUnbilled(ctx, o, lines, differing)
 	// Usage has each customer's and meter's amount by now.
@@ -138,7 +138,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.
 	parts = append(parts, db.invoiceParts(lines, differing, parts, heldItems...)...)
 	behind, behindErr := db.behindParts(ctx, o.Flow, o.Queue)
 	parts = append(parts, behind...)
-	var problems []health.Problem
+	var problems []problem.Case
 	for _, b := range backlogs {
 		p := b.Problem()
 		if p.Unbilled {
@@ -146,7 +146,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.
 		}
 		problems = append(problems, p)
 		// A relay of release 0.5.0 stores these with its inspection.
-		o.Needs = slices.DeleteFunc(o.Needs, func(stored health.Problem) bool { return stored.Code == p.Code })
+		o.Needs = slices.DeleteFunc(o.Needs, func(stored problem.Case) bool { return stored.Code == p.Code })
 	}
 	others, othersErr := db.problemParts(ctx, o.Needs)
 	o.Usage = unbilled.Add(append(parts, others...))
@@ -176,25 +176,25 @@ func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (
 }
 
 // Findings returns for weir doctor what is well, what isn't verified, and the Problems of a new inspection.
-func (db *Database) Findings(ctx context.Context) (found []health.Problem) {
+func (db *Database) Findings(ctx context.Context) (found []problem.Case) {
 	o, err := db.overview(ctx, inspectAlways)
 	if err != nil {
-		return append(db.inspect(ctx, db.Settings.Replication.Slot), health.Unchecked("Relays and lanes", err))
+		return append(db.inspect(ctx, db.Settings.Replication.Slot), problem.Unchecked("Relays and lanes", err))
 	}
 	for _, r := range o.Relays {
-		found = append(found, health.New("relays", health.Passed, "",
+		found = append(found, problem.New("relays", problem.Passed, "",
 			"%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard))))
 	}
 	for _, g := range o.Unverified {
-		p := health.Problem{Code: "gap.unverified", Text: g.Text}
+		p := problem.Case{Code: "gap.unverified", Text: g.Text}
 		if g.Link == Invoiced && o.Invoices.of(g.Lane).Problem != "" && o.stoppedByProvider(g.Lane) == nil {
-			p.Level = health.Warn
+			p.Level = problem.Warn
 			p.Fix = "relays try again by themselves: see docs/billing/invoices.md for the permissions and requests that they need"
 		}
 		found = append(found, p)
 	}
-	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p health.Problem) bool { return p.Kind() == "unserved" }) {
-		found = append(found, health.New("lanes", health.Passed, "", "every waiting item has a lane"))
+	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Family() == "unserved" }) {
+		found = append(found, problem.New("lanes", problem.Passed, "", "every waiting item has a lane"))
 	}
 	return append(found, o.Problems()...)
 }
@@ -205,9 +205,9 @@ func (o *Overview) Err() error {
 }
 
 // Problems returns the Needs, and Err as one more.
-func (o *Overview) Problems() []health.Problem {
+func (o *Overview) Problems() []problem.Case {
 	if err := o.Err(); err != nil {
-		return append(slices.Clip(o.Needs), health.Unchecked("A part of weir's state", err))
+		return append(slices.Clip(o.Needs), problem.Unchecked("A part of weir's state", err))
 	}
 	return o.Needs
 }

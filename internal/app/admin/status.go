@@ -15,9 +15,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -29,11 +29,11 @@ import (
 // Status is what weir status prints: an overview of items, slot and relays.
 type Status struct {
 	// Title, Subtitle, Unverified, Needs and Usage are those of the Overview.
-	Title      string           `json:"title"`
-	Subtitle   string           `json:"subtitle"`
-	Unverified []Gap            `json:"unverified"`
-	Needs      []health.Problem `json:"needs"`
-	Usage      unbilled.Usage   `json:"unbilled_usage"`
+	Title      string         `json:"title"`
+	Subtitle   string         `json:"subtitle"`
+	Unverified []Gap          `json:"unverified"`
+	Needs      []problem.Case `json:"needs"`
+	Usage      unbilled.Usage `json:"unbilled_usage"`
 
 	Counted   string                             `json:"counted"` // checkpoint: from the last one; now: from the table
 	CountedAt time.Time                          `json:"counted_at"`
@@ -134,7 +134,7 @@ func (db *Database) health(ctx context.Context, s *Status) error {
 		s.Subtitle = "Nothing is verified."
 		s.Unverified = []Gap{}
 		s.OldestUnknown = true
-		s.Needs = []health.Problem{health.Unchecked("Relays and lanes", err)}
+		s.Needs = []problem.Case{problem.Unchecked("Relays and lanes", err)}
 		return nil
 	} else if err != nil {
 		return err

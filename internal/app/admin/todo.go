@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -13,33 +13,33 @@ type Todo struct {
 	*Waiting
 	Usage unbilled.Usage `json:"unbilled_usage"`
 	// Problems say what to do about the usage that is no item, and what couldn't be read.
-	Problems []health.Problem `json:"problems"`
+	Problems []problem.Case `json:"problems"`
 	// Misaddressed divides the items whose customer Stripe doesn't have.
 	Misaddressed []Misaddressed `json:"unknown_customers,omitempty"`
 	// Others are the remaining problems that need a person. weir status shows them.
-	Others []health.Problem `json:"-"`
+	Others []problem.Case `json:"-"`
 }
 
 // Todo returns the items and the usage that wait for a person. It fails only if the items can't be read.
 func (db *Database) Todo(ctx context.Context) (*Todo, error) {
 	o, err := db.overview(ctx, inspectIfQuick)
 	if err != nil {
-		todo := &Todo{Problems: []health.Problem{health.Unchecked("Unbilled usage", err)}}
+		todo := &Todo{Problems: []problem.Case{problem.Unchecked("Unbilled usage", err)}}
 		todo.Waiting, err = Queue(ctx, db)
 		return todo, err
 	}
-	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Problems: []health.Problem{}}
+	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Problems: []problem.Case{}}
 	for _, p := range o.Problems() {
-		ofItems := p.Kind() == "reason" || p.Kind() == "queue"
-		if p.Unbilled && !ofItems || p.Kind() == "unchecked" {
+		ofItems := p.Family() == "reason" || p.Family() == "queue"
+		if p.Unbilled && !ofItems || p.Family() == "unchecked" {
 			todo.Problems = append(todo.Problems, p)
-		} else if !ofItems && p.Level != health.Info && p.UrgentAt == nil { // with UrgentAt, it may yet end by itself
+		} else if !ofItems && p.Level != problem.Info && p.UrgentAt == nil { // with UrgentAt, it may yet end by itself
 			todo.Others = append(todo.Others, p)
 		}
 	}
 	if o.QueueErr == nil && slices.ContainsFunc(o.Queue.Groups, Group.NeedsCustomer) {
 		if todo.Misaddressed, err = ReadMisaddressed(ctx, db); err != nil {
-			todo.Problems = append(todo.Problems, health.Unchecked("The customers of rejected items", err))
+			todo.Problems = append(todo.Problems, problem.Unchecked("The customers of rejected items", err))
 		}
 	}
 	return todo, o.QueueErr

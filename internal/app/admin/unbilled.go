@@ -9,21 +9,21 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
 
 // inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
-func (db *Database) inspectForRelays(ctx context.Context, slot string) []health.Problem {
+func (db *Database) inspectForRelays(ctx context.Context, slot string) []problem.Case {
 	if last := db.cache.inspection.Load(); last != nil && time.Since(last.at) < monitor.LookBusy {
 		return last.problems
 	}
 	shared, done := forAllReaders(ctx)
 	defer done()
 	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
-	problems := slices.DeleteFunc(in.Problems(shared), func(p health.Problem) bool {
+	problems := slices.DeleteFunc(in.Problems(shared), func(p problem.Case) bool {
 		return !p.Unbilled && p.Code != "unchecked.failed"
 	})
 	if ctx.Err() == nil {
@@ -169,11 +169,11 @@ var problemTitles = map[string]string{
 }
 
 // problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.
-func (db *Database) problemParts(ctx context.Context, problems []health.Problem) (parts []unbilled.Part, _ error) {
+func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (parts []unbilled.Part, _ error) {
 	escaped := false
 	for _, p := range problems {
 		leavesUnbilled := p.Unbilled || p.Code == "trouble.counting"
-		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Kind()) {
+		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Family()) {
 			continue
 		}
 		if p.Code == unbilled.DriftCode && p.Tenant != "" { // it names only the largest of its differences

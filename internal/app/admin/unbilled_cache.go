@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -33,7 +33,7 @@ const namesFor = 10 * time.Minute
 
 type ownInspection struct {
 	at       time.Time
-	problems []health.Problem
+	problems []problem.Case
 }
 
 // forAllReaders returns the context for a read that fills the cache. It ends with ctx but lacks its values, so the read

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
@@ -18,17 +18,17 @@ import (
 const night = 16 * time.Hour
 
 // pages reports whether a problem's alert pages, however briefly items have waited.
-func (f *Flow) pages(p health.Problem) bool {
+func (f *Flow) pages(p problem.Case) bool {
 	switch p.Code {
 	case "stopped.relays", "delayed.no_relay", "unserved.lane", "halted.lane", "progress.stalled", "row.refused",
 		"trouble.privileges", "trouble.copy", "trouble.destination", "trouble.schema", "trouble.clock",
 		"lost.unstaged", "lost.orphaned", "copy.identities", "cutover.two_reporters", "cutover.databases_differ",
 		"usage.no_meters", "usage.source", "usage.uncounted", "subscription.failing", "tables.unreadable", "tables.unrecorded":
-		return p.Level != health.Info
+		return p.Level != problem.Info
 	case "paused.lane", "paused.deadline": // refused credentials; a horizon
-		return p.Level == health.Bad
+		return p.Level == problem.Bad
 	case payers.DoubledCode: // what is held makes its lane fall behind
-		return p.Level == health.Bad
+		return p.Level == problem.Bad
 	case "old.awaiting_sums": // an invoice is near
 		return p.By != nil
 	case "slot.at_risk":
@@ -36,7 +36,7 @@ func (f *Flow) pages(p health.Problem) bool {
 	case "trouble.lane": // it pages once it has delayed the lane
 		return false
 	}
-	return p.Kind() == "trouble" && p.Broken
+	return p.Family() == "trouble" && p.Broken
 }
 
 // behindAt returns when the wait of a lane begins to page, or nil if it never does. Only a lane of messages may rest
@@ -50,20 +50,20 @@ func (f *Flow) behindAt(l *Lane) *time.Time {
 }
 
 // explainsWait reports whether a problem is why the events of a lane wait.
-func explainsWait(p health.Problem, l *Lane) bool {
+func explainsWait(p problem.Case, l *Lane) bool {
 	switch {
 	case p.Code == "subscription.failing", p.Code == "subscription.held":
 		return l.InTable != nil
 	case p.Code == "trouble.counting", p.Code == "usage.uncounted":
 		return l.InUsage != nil
 	}
-	return p.Lane == l.Lane && slices.Contains([]string{"paused", "delayed", "halted"}, p.Kind())
+	return p.Lane == l.Lane && slices.Contains([]string{"paused", "delayed", "halted"}, p.Family())
 }
 
 // waitsBeforeItems returns a problem for each lane that is behind for no known reason, since what waits isn't an item yet.
-func waitsBeforeItems(f *Flow, known []health.Problem) (all []health.Problem) {
+func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 	for _, l := range f.Lanes {
-		explains := func(p health.Problem) bool { return explainsWait(p, l) && p.Level != health.Info }
+		explains := func(p problem.Case) bool { return explainsWait(p, l) && p.Level != problem.Info }
 		seconds, _ := l.SecondsBeforeItems()
 		waited := time.Duration(seconds * float64(time.Second))
 		if f.behindAt(l) == nil || waited < behindAfter || !l.Runs() || slices.ContainsFunc(known, explains) {
@@ -73,7 +73,7 @@ func waitsBeforeItems(f *Flow, known []health.Problem) (all []health.Problem) {
 		if l.StalledInTable() {
 			what, fix = "a row of `"+l.InTable.Table+"`", "`weir subscriptions` says why, and whether the backlog shrinks."
 		}
-		p := health.New("delayed.behind", health.Warn, fix,
+		p := problem.New("delayed.behind", problem.Warn, fix,
 			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(waited))
 		all = append(all, p.In(l.Lane))
 	}
@@ -81,13 +81,13 @@ func waitsBeforeItems(f *Flow, known []health.Problem) (all []health.Problem) {
 }
 
 // rank marks the problems that are urgent or about to be, and sorts them.
-func (f *Flow) rank(problems []health.Problem) {
+func (f *Flow) rank(problems []problem.Case) {
 	for i := range problems {
 		p := &problems[i]
 		p.Urgent = p.Urgent || f.pages(*p)
 		for _, l := range f.Lanes {
 			at := f.behindAt(l)
-			if at == nil || p.Urgent || p.Level == health.Info || !explainsWait(*p, l) {
+			if at == nil || p.Urgent || p.Level == problem.Info || !explainsWait(*p, l) {
 				continue
 			}
 			p.Urgent = !at.After(f.Now) || p.Broken // what is broken doesn't end by waiting
@@ -102,13 +102,13 @@ func (f *Flow) rank(problems []health.Problem) {
 
 // byUrgency puts first what is due now or about to be. Then come what is wrong and has no deadline, what has one,
 // earliest first, other warnings, and last what recovers by itself.
-func byUrgency(a, b health.Problem) int {
+func byUrgency(a, b problem.Case) int {
 	const hasDeadline = 4
-	rank := func(p health.Problem) int {
+	rank := func(p problem.Case) int {
 		switch {
-		case p.Level == health.Info:
+		case p.Level == problem.Info:
 			return 6
-		case p.Urgent && p.Level == health.Bad:
+		case p.Urgent && p.Level == problem.Bad:
 			return 0
 		case p.Urgent:
 			return 1
@@ -116,7 +116,7 @@ func byUrgency(a, b health.Problem) int {
 			return 2
 		case p.By != nil:
 			return hasDeadline
-		case p.Level == health.Bad:
+		case p.Level == problem.Bad:
 			return 3
 		}
 		return 5
@@ -128,15 +128,15 @@ func byUrgency(a, b health.Problem) int {
 }
 
 // Needy returns the Needs that don't end by themselves. Their number is the one that every page shows.
-func (o *Overview) Needy() []health.Problem {
-	return slices.DeleteFunc(slices.Clone(o.Needs), func(p health.Problem) bool { return p.Level == health.Info })
+func (o *Overview) Needy() []problem.Case {
+	return slices.DeleteFunc(slices.Clone(o.Needs), func(p problem.Case) bool { return p.Level == problem.Info })
 }
 
 // OnlyWaits reports whether all that is Needy are delays that may still end before they become urgent. Then nobody is
 // needed yet.
 func (o *Overview) OnlyWaits() bool {
 	needy := o.Needy()
-	isNoWait := func(p health.Problem) bool { return p.UrgentAt == nil }
+	isNoWait := func(p problem.Case) bool { return p.UrgentAt == nil }
 	return o.Err() == nil && len(needy) > 0 && !slices.ContainsFunc(needy, isNoWait)
 }
 

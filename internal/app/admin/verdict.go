@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
@@ -40,7 +40,7 @@ func (o *Overview) harm() string {
 		return agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
 		return agreeing(twice, "item", "items") + " may be billed twice."
-	case slices.ContainsFunc(o.Needs, func(p health.Problem) bool { return p.Code == payers.DoubledCode && p.Broken }):
+	case slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Code == payers.DoubledCode && p.Broken }):
 		return "Two subscriptions bill the same usage."
 	case o.Invoices.differ() != "":
 		return o.Invoices.differ()
@@ -83,7 +83,7 @@ func (o *Overview) verified() string {
 
 // delivered is the verdict on messages, of which none is known to be lost or in the queue.
 func (o *Overview) delivered() string {
-	rowsLeft := func(p health.Problem) bool { return p.Kind() == "subscription" }
+	rowsLeft := func(p problem.Case) bool { return p.Family() == "subscription" }
 	switch {
 	case o.BacklogErr != nil || o.QueueErr != nil:
 		return "Whether all events are delivered isn't known."

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -64,7 +64,7 @@ func (s *situation) fails(step relay.Step) {
 }
 
 func (s *situation) finds(code string) {
-	s.safety.Problems = []health.Problem{{Code: code, Level: health.Bad}}
+	s.safety.Problems = []problem.Case{{Code: code, Level: problem.Bad}}
 }
 
 func overviewOf(arrange func(*situation)) *Overview {

@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // needs returns the problems that fail weir doctor or page.
-func (d *invoicedDay) needs() (all []health.Problem) {
+func (d *invoicedDay) needs() (all []problem.Case) {
 	d.t.Helper()
-	var status struct{ Needs []health.Problem }
+	var status struct{ Needs []problem.Case }
 	d.run("status", "--json").json(&status)
 	for _, p := range status.Needs {
-		if p.Kind() != "stopped" && (p.Fails() || p.Urgent) {
+		if p.Family() != "stopped" && (p.Fails() || p.Urgent) {
 			all = append(all, p)
 		}
 	}
@@ -26,7 +26,7 @@ func (d *invoicedDay) needs() (all []health.Problem) {
 }
 
 // asksOnce checks that there is a single problem, which doesn't page and has some texts.
-func (d *invoicedDay) asksOnce(texts ...string) health.Problem {
+func (d *invoicedDay) asksOnce(texts ...string) problem.Case {
 	d.t.Helper()
 	needs := d.needs()
 	if len(needs) != 1 || needs[0].Code != "invoice.free_or_owed" || needs[0].Urgent {
@@ -48,7 +48,7 @@ func (d *invoicedDay) asksNothing() {
 }
 
 // advised returns the part of a problem's fix that a pattern's group matches.
-func advised(p health.Problem, pattern string) string {
+func advised(p problem.Case, pattern string) string {
 	return regexp.MustCompile(pattern).FindStringSubmatch(p.Fix)[1]
 }
 

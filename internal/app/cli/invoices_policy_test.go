@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -15,11 +15,11 @@ import (
 // invoiceProblem checks the code, customer and amount of the problems about invoices.
 func (d *invoicedDay) invoiceProblem(want string) {
 	d.t.Helper()
-	var status struct{ Needs []health.Problem }
+	var status struct{ Needs []problem.Case }
 	d.run("status", "--json").json(&status)
 	got := ""
 	for _, p := range status.Needs {
-		if p.Kind() == "invoice" && p.Fails() {
+		if p.Family() == "invoice" && p.Fails() {
 			got += p.Code + " " + p.Customer + " " + p.Amount
 		}
 	}

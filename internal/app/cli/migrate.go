@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/migrations"
@@ -208,7 +208,7 @@ func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirm
 	}
 	for _, p := range earlierBills {
 		label := "Note: "
-		if p.Level == health.Warn {
+		if p.Level == problem.Warn {
 			label = "Warning: "
 		}
 		u.Notes = append(u.Notes, sanitize.Line(label+p.Text), "→ "+p.Fix)
@@ -218,7 +218,7 @@ func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirm
 	return err
 }
 
-func (u *Upgrade) noteUnbilled(problems []health.Problem) {
+func (u *Upgrade) noteUnbilled(problems []problem.Case) {
 	for _, p := range problems {
 		u.Notes = append(u.Notes, sanitize.Line("NOT BILLED: "+p.Text), "→ "+p.Fix)
 	}

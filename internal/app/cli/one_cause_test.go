@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -41,7 +41,7 @@ func awaitOnlyNeed(c *cli, code string) (status admin.Status) {
 	pgtest.Eventually(c.t, time.Minute, func() error {
 		status = admin.Status{}
 		c.run("status", "--json").json(&status)
-		needs := slices.DeleteFunc(slices.Clone(status.Needs), func(p health.Problem) bool { return p.Kind() == "polling" })
+		needs := slices.DeleteFunc(slices.Clone(status.Needs), func(p problem.Case) bool { return p.Family() == "polling" })
 		if len(needs) != 1 || needs[0].Code != code {
 			return fmt.Errorf("the problems are %+v", needs)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/runbook"
 )
@@ -58,7 +58,7 @@ func (w *watched) get(address string) string {
 
 // shows checks that each code reaches the log, the metric, the console, status and doctor, at its level. It returns the
 // problems of status.
-func (w *watched) shows(levels map[string]doctor.Level) map[string]health.Problem {
+func (w *watched) shows(levels map[string]doctor.Level) map[string]problem.Case {
 	w.t.Helper()
 	for code := range levels {
 		pgtest.Eventually(w.t, 4*time.Minute, func() error {
@@ -74,7 +74,7 @@ func (w *watched) shows(levels map[string]doctor.Level) map[string]health.Proble
 	w.run("doctor", "--offline", "--json").wants(exitFindings).json(&findings)
 	var status admin.Status
 	w.run("status", "--json").json(&status)
-	problems := map[string]health.Problem{}
+	problems := map[string]problem.Case{}
 	for _, p := range status.Needs {
 		problems[p.Code] = p
 	}
@@ -151,10 +151,10 @@ func TestEveryCodeShowsEverywhere(t *testing.T) {
 	codes, err := runbook.Codes(repository)
 	must(err)
 	levels := map[string]doctor.Level{}
-	var planted []health.Problem
+	var planted []problem.Case
 	for _, code := range codes {
 		levels[code] = doctor.Fail
-		p := health.New(code, health.Bad, "mend it", "it is wrong")
+		p := problem.New(code, problem.Bad, "mend it", "it is wrong")
 		p.Since = new(time.Now())
 		p.Item = 1
 		planted = append(planted, p)
@@ -212,7 +212,7 @@ func TestFailingRoundsAreOverdue(t *testing.T) {
 		pgtest.Eventually(t, time.Minute, func() error {
 			var status admin.Status
 			b.run("status", "--json").json(&status)
-			if slices.ContainsFunc(status.Needs, func(p health.Problem) bool {
+			if slices.ContainsFunc(status.Needs, func(p problem.Case) bool {
 				return p.Code == "job.overdue" && (!want || p.Fails() && strings.Contains(p.Text, "no round today"))
 			}) != want {
 				return fmt.Errorf("overdue isn't %t: %+v", want, status.Needs)
@@ -246,7 +246,7 @@ func TestOutageIsNoSuccess(t *testing.T) {
 			b.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '2 hours' WHERE kind = 'job/invoices/stripe'`)
 			var status admin.Status
 			b.run("status", "--json").json(&status)
-			found := slices.ContainsFunc(status.Needs, func(p health.Problem) bool {
+			found := slices.ContainsFunc(status.Needs, func(p problem.Case) bool {
 				return p.Code == "job.overdue" && p.Fails() && strings.Contains(p.Text, "HTTP 503")
 			})
 			metrics := w.get(w.metrics + "/metrics")

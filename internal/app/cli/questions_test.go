@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -17,9 +17,9 @@ import (
 const storedMetersSQL = `SELECT coalesce(string_agg(m::text, ' ' ORDER BY meter, valid_from), '') FROM weir.meters m`
 
 // problemsOf returns the problems with a code that weir status lists.
-func (s *subscribed) problemsOf(code string) (found []health.Problem) {
+func (s *subscribed) problemsOf(code string) (found []problem.Case) {
 	s.t.Helper()
-	var status struct{ Needs []health.Problem }
+	var status struct{ Needs []problem.Case }
 	s.run("status", "--json").json(&status)
 	for _, p := range status.Needs {
 		if p.Code == code {

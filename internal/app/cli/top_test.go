@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/feature/status"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -76,10 +76,10 @@ func TestTopFitsTheScreen(t *testing.T) {
 func TestTopsWords(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for want, got := range map[string]string{
-		"Act now.":               status.DeadlineOf(health.Problem{Urgent: true, By: new(now.AddDate(0, 0, 29))}, now),
+		"Act now.":               status.DeadlineOf(problem.Case{Urgent: true, By: new(now.AddDate(0, 0, 29))}, now),
 		"connect: EOF":           kit.ErrorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
-		"closed 1h0m ago":        status.DeadlineOf(health.Problem{By: new(now.Add(-time.Hour))}, now),
-		"earlier billing period": status.DeadlineOf(health.Problem{Code: "reason", By: new(now.Add(time.Hour))}, now),
+		"closed 1h0m ago":        status.DeadlineOf(problem.Case{By: new(now.Add(-time.Hour))}, now),
+		"earlier billing period": status.DeadlineOf(problem.Case{Code: "reason", By: new(now.Add(time.Hour))}, now),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %q", want, got)

@@ -17,7 +17,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	cutovers "github.com/weir-relay/weir/internal/app/feature/switching"
+	"github.com/weir-relay/weir/internal/app/feature/switching"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
@@ -166,7 +166,7 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 		must(b.db.Pool().QueryRow(t.Context(), `SELECT bool_and(state = 'confirmed') FROM weir.items`).Scan(&confirmed))
 		return confirmed
 	})
-	var found cutovers.Reporters
+	var found switching.Reporters
 	b.run("usage", "compare", "--json").wants(exitOK).json(&found)
 	if len(found.Late) == 0 || found.Late[0].Amount != "5000" || found.Lanes[0].Series[0].Watched != 2 {
 		t.Errorf("got %+v, %+v", found.Late, found.Lanes[0].Series)
@@ -240,7 +240,7 @@ http: {listen: 'off'}
 	c.run(cutover("--at", hour(3), "--copy-to", "other")...).wants(exitUsage, "--copy-does-not-invoice")
 	c.run("usage", "cutover", "tokns", "--at", hour(3)).wants(exitFailed, "doesn't know the meter tokns")
 	c.run(cutover("--at", hour(-3))...).wants(exitOK, "1 window of tokens that us has already counted, with a total of 10", "in the past")
-	var preview cutovers.Cutovers
+	var preview switching.Cutovers
 	c.run(cutover("--at", hour(-3), "--json")...).json(&preview)
 	yes := cutover("--at", hour(-3), "--yes", "--token", preview.Token, "--reason", "the job is off", "--actor", "ann")
 	c.run(yes...).wants(exitFailed, "--may-bill-twice")
@@ -347,7 +347,7 @@ reconcile: {grace: 1ms}
 func TestCompareNamesAPeriodicMeterOnce(t *testing.T) {
 	var out strings.Builder
 	series := []reconcile.SeriesSums{{Customer: "a", Meter: "peak", Why: reconcile.ByPeriod}, {Customer: "b", Meter: "peak", Why: reconcile.ByPeriod}}
-	cutovers.PrintReporters(kit.Text{Writer: &out}, &cutovers.Reporters{Lanes: []cutovers.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
+	switching.PrintReporters(kit.Text{Writer: &out}, &switching.Reporters{Lanes: []switching.LaneReporters{{Lane: "stripe", Reporters: &reconcile.Reporters{Series: series}}}})
 	if strings.Count(out.String(), "peak") != 1 {
 		t.Error(out.String())
 	}

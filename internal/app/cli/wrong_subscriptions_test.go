@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -45,7 +45,7 @@ func newFirstDay(t *testing.T, usage string) *invoicedDay {
 }
 
 // need returns the problem with a code, which must fail weir doctor and have some texts.
-func (d *invoicedDay) need(code string, texts ...string) health.Problem {
+func (d *invoicedDay) need(code string, texts ...string) problem.Case {
 	d.t.Helper()
 	d.run("doctor").wants(exitFindings, texts...)
 	needs := d.needs()
@@ -56,7 +56,7 @@ func (d *invoicedDay) need(code string, texts ...string) health.Problem {
 		}
 	}
 	d.t.Fatalf("want %s, got %+v", code, needs)
-	return health.Problem{}
+	return problem.Case{}
 }
 
 func TestDoubleSignUpIsBilledOnce(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
@@ -16,7 +16,7 @@ const MeterQuestion = "meters.question"
 
 // MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each. It is Unbilled
 // if the meter can't keep its stored rule either, so that relays must hold its usage.
-func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []health.Problem, _ error) {
+func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []problem.Case, _ error) {
 	if len(c.Usage.Meters) == 0 {
 		return nil, nil
 	}
@@ -44,7 +44,7 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []he
 		if known && !holds {
 			meanwhile = "It keeps its stored rule"
 		}
-		p := health.New(MeterQuestion, health.Warn, d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
+		p := problem.New(MeterQuestion, problem.Warn, d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
 		p.Meter = name
 		p.Broken = true
 		p.Unbilled = holds

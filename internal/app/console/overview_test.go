@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -218,10 +218,10 @@ func TestOverviewShowsWhatRelaysHaveInspected(t *testing.T) {
 func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
 	p := newPlant(t)
 	tab := p.tab()
-	p.reports(monitor.Report{Problems: []health.Problem{
-		{Code: "slot", Level: health.Info, Text: "It ends by itself."},
-		{Code: "stale", Level: health.Warn, Text: "It has no deadline."},
-		{Code: "progress", Level: health.Bad, Text: "It can't wait."},
+	p.reports(monitor.Report{Problems: []problem.Case{
+		{Code: "slot", Level: problem.Info, Text: "It ends by itself."},
+		{Code: "stale", Level: problem.Warn, Text: "It has no deadline."},
+		{Code: "progress", Level: problem.Bad, Text: "It can't wait."},
 	}})
 	p.commit(3, "stripe", "late", "meter_inactive")
 	p.commit(1, "strpie", "latest", "")

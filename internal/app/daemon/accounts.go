@@ -14,9 +14,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
 )
@@ -103,7 +103,7 @@ func (s *billingLanes) inspect(ctx context.Context) error {
 		var wrong []string
 		for _, p := range l.latest() {
 			if p.Broken {
-				wrong = append(wrong, p.Case()+": "+withMeter(p)+": "+p.Fix)
+				wrong = append(wrong, p.Name()+": "+withMeter(p)+": "+p.Fix)
 			}
 		}
 		if s.config.Account(l.name).Strict && len(wrong) > 0 {
@@ -141,7 +141,7 @@ func (s *billingLanes) jobs() (jobs []job.Job) {
 }
 
 // report sets the metrics from a check, and logs what is new.
-func (l *billingLane) report(found []health.Problem, err error) {
+func (l *billingLane) report(found []problem.Case, err error) {
 	wasUnknown := l.unknown.Swap(err != nil)
 	if err != nil {
 		if !wasUnknown {
@@ -160,7 +160,7 @@ func (l *billingLane) report(found []health.Problem, err error) {
 	l.findings.WithLabelValues(l.name, "warning").Set(float64(len(found) - wrong))
 }
 
-func (s *billingLanes) problems() (all []health.Problem) {
+func (s *billingLanes) problems() (all []problem.Case) {
 	for _, l := range s.lanes {
 		all = append(all, l.problems()...)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/redact"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -38,7 +38,7 @@ func TestStripeLaneReports(t *testing.T) {
 	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}
-	found := []health.Problem{health.New("account.no_meters", health.Bad, "create one", "there are none")}
+	found := []problem.Case{problem.New("account.no_meters", problem.Bad, "create one", "there are none")}
 	accounts.lanes[0].report(found, nil)
 	accounts.lanes[0].report(found, nil)
 	if n := strings.Count(said.String(), "there are none"); n != 1 {

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -22,27 +22,27 @@ type destination struct {
 	check string // for a sentence
 	log   *slog.Logger
 
-	found   atomic.Pointer[[]health.Problem] // by the latest check that has got an answer
-	unknown atomic.Bool                      // the latest check has got none
+	found   atomic.Pointer[[]problem.Case] // by the latest check that has got an answer
+	unknown atomic.Bool                    // the latest check has got none
 }
 
 // firstLook limits a check before the start: the relay has to start even if the destination is unreachable.
 const firstLook = 5 * time.Second
 
 // logLevels are those of a check's results. All others are information.
-var logLevels = map[health.Level]slog.Level{health.Bad: slog.LevelError, health.Warn: slog.LevelWarn}
+var logLevels = map[problem.Level]slog.Level{problem.Bad: slog.LevelError, problem.Warn: slog.LevelWarn}
 
-func (d *destination) latest() []health.Problem {
-	return *cmp.Or(d.found.Load(), new([]health.Problem))
+func (d *destination) latest() []problem.Case {
+	return *cmp.Or(d.found.Load(), new([]problem.Case))
 }
 
 // note keeps the results of a check, and logs those that are new.
-func (d *destination) note(found []health.Problem) {
+func (d *destination) note(found []problem.Case) {
 	for _, p := range found {
 		if slices.Contains(d.latest(), p) {
 			continue
 		}
-		log := d.log.With("code", p.Case())
+		log := d.log.With("code", p.Name())
 		if p.Meter != "" {
 			log = log.With("meter", p.Meter)
 		}
@@ -59,10 +59,10 @@ func (d *destination) note(found []health.Problem) {
 }
 
 // problems returns the errors of the latest check. They may be an hour old, so they don't fail weir doctor.
-func (d *destination) problems() (all []health.Problem) {
+func (d *destination) problems() (all []problem.Case) {
 	for _, found := range d.latest() {
 		if found.Broken && !d.unknown.Load() {
-			p := health.New(found.Code, health.Warn, found.Fix+"; relays check again within an hour",
+			p := problem.New(found.Code, problem.Warn, found.Fix+"; relays check again within an hour",
 				"The %s of lane `%s` has found an error: %s", d.check, d.name, withMeter(found))
 			p.Meter = found.Meter
 			all = append(all, p.In(d.name))
@@ -71,7 +71,7 @@ func (d *destination) problems() (all []health.Problem) {
 	return all
 }
 
-func withMeter(p health.Problem) string {
+func withMeter(p problem.Case) string {
 	if p.Meter == "" {
 		return p.Text
 	}
@@ -134,7 +134,7 @@ func (all brokers) once(ctx context.Context) {
 	checking.Wait()
 }
 
-func (all brokers) problems() (found []health.Problem) {
+func (all brokers) problems() (found []problem.Case) {
 	for _, b := range all {
 		found = append(found, b.problems()...)
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // healthWatch gives the log and the metrics the problems that weir status, weir doctor and the console show.
@@ -26,12 +26,12 @@ type healthWatch struct {
 
 	seen       int64 // changes at the latest look
 	looked     time.Time
-	failed     bool                             // the latest look
-	allStandBy bool                             // at the latest look
-	known      []health.Problem                 // after the latest look that has worked
-	inspected  []health.Problem                 // those of the latest inspection that a look has found
-	open       atomic.Pointer[[]health.Problem] // nil before the first look
-	checked    atomic.Bool                      // a look has worked; set after open
+	failed     bool                           // the latest look
+	allStandBy bool                           // at the latest look
+	known      []problem.Case                 // after the latest look that has worked
+	inspected  []problem.Case                 // those of the latest inspection that a look has found
+	open       atomic.Pointer[[]problem.Case] // nil before the first look
+	checked    atomic.Bool                    // a look has worked; set after open
 }
 
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
@@ -64,7 +64,7 @@ func (w *healthWatch) look(ctx context.Context) error {
 	}
 	w.failed = err != nil
 	if err != nil {
-		w.open.Store(new(append(slices.Clip(w.known), health.Unchecked("weir's state", err))))
+		w.open.Store(new(append(slices.Clip(w.known), problem.Unchecked("weir's state", err))))
 		return err
 	}
 	w.allStandBy = o.Flow != nil && o.AllStandBy()
@@ -90,10 +90,10 @@ func (w *healthWatch) look(ctx context.Context) error {
 }
 
 // withEarlier returns the found problems, and the earlier ones that have other codes.
-func withEarlier(found, earlier []health.Problem) []health.Problem {
+func withEarlier(found, earlier []problem.Case) []problem.Case {
 	all := slices.Clone(found)
 	for _, e := range earlier {
-		if !slices.ContainsFunc(found, func(p health.Problem) bool { return p.Code == e.Code }) {
+		if !slices.ContainsFunc(found, func(p problem.Case) bool { return p.Code == e.Code }) {
 			all = append(all, e)
 		}
 	}
@@ -106,7 +106,7 @@ func (w *healthWatch) scrape(s metric.Scrape) {
 	problems := s.Series("problems", "Open problems, as weir status and weir doctor list them, by code and level: "+
 		"fail, warn, note. Take the maximum over relays.", "code", "level")
 	counts := map[problemKey]float64{}
-	for _, p := range *cmp.Or(w.open.Load(), new([]health.Problem)) {
+	for _, p := range *cmp.Or(w.open.Load(), new([]problem.Case)) {
 		counts[problemKey{code: p.Code, verdict: p.Verdict()}]++
 	}
 	for key, n := range counts {

@@ -9,11 +9,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
-	found := []health.Problem{health.New("payers.view", health.Bad, "", "")}
+	found := []problem.Case{problem.New("payers.view", problem.Bad, "", "")}
 	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
 	for _, step := range []struct {
 		name     string
@@ -25,7 +25,7 @@ func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
 		{name: "nothing can be read", err: io.EOF, want: "payers.view unchecked.failed"},
 		{name: "a part can't be read", overview: admin.Overview{SafetyErr: io.EOF}, want: "unchecked.failed payers.view"},
 		{name: "the inspection is overdue", overview: admin.Overview{Safety: &monitor.Safety{}}, want: "payers.view"},
-		{name: "fixed", overview: admin.Overview{Safety: &monitor.Safety{Problems: []health.Problem{}}}},
+		{name: "fixed", overview: admin.Overview{Safety: &monitor.Safety{Problems: []problem.Case{}}}},
 	} {
 		step.overview.Flow = &admin.Flow{}
 		w.read = func(context.Context) (*admin.Overview, error) { return &step.overview, step.err }

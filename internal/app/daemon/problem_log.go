@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 const (
@@ -32,7 +32,7 @@ type loggedProblem struct {
 }
 
 // update takes the open problems, and logs those that have come or gone.
-func (l *problemLog) update(ctx context.Context, problems []health.Problem) {
+func (l *problemLog) update(ctx context.Context, problems []problem.Case) {
 	if l.open == nil {
 		l.open = map[problemKey]loggedProblem{}
 		l.gone = map[string]time.Time{}
@@ -57,9 +57,9 @@ func (l *problemLog) update(ctx context.Context, problems []health.Problem) {
 	}
 }
 
-func (l *problemLog) logFound(ctx context.Context, key problemKey, p health.Problem) {
+func (l *problemLog) logFound(ctx context.Context, key problemKey, p problem.Case) {
 	level := slog.LevelWarn
-	if p.Level == health.Info {
+	if p.Level == problem.Info {
 		level = slog.LevelInfo
 	}
 	began, ended := l.history.lines(l.database, p.Code)

@@ -7,12 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // The log says once that an incident began and once that it ended, whether a part or the health check notices it.
 func TestIncidentIsLoggedOnce(t *testing.T) {
-	levels := map[string]health.Level{"note": health.Info, "warn": health.Warn, "fail": health.Bad}
+	levels := map[string]problem.Level{"note": problem.Info, "warn": problem.Warn, "fail": problem.Bad}
 	for story, want := range map[string]string{
 		"pause note warn fail resume fail none": "pause resume",
 		"warn fail note warn none":              "found gone",
@@ -48,7 +48,7 @@ func TestIncidentIsLoggedOnce(t *testing.T) {
 				case "none":
 					l.update(t.Context(), nil)
 				default:
-					l.update(t.Context(), []health.Problem{health.New("paused.lane", levels[step], "", "")})
+					l.update(t.Context(), []problem.Case{problem.New("paused.lane", levels[step], "", "")})
 				}
 			}
 			if got := strings.Join(strings.Fields(strings.ReplaceAll(out.String(), "msg=", "")), " "); got != want {

@@ -18,9 +18,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/engine/collect/ingest"
@@ -38,7 +38,7 @@ type remover struct {
 	readAt  time.Time
 	unasked []string
 
-	stuck atomic.Pointer[[]health.Problem] // lanes whose old items the latest round has left
+	stuck atomic.Pointer[[]problem.Case] // lanes whose old items the latest round has left
 
 	removed              *prometheus.CounterVec
 	failing, unconfirmed *prometheus.GaugeVec
@@ -65,7 +65,7 @@ func (w *work) remover() *remover {
 			"Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time.",
 			"exporter"),
 	}
-	r.stuck.Store(new([]health.Problem))
+	r.stuck.Store(new([]problem.Case))
 	for _, rule := range w.Settings.Removals() {
 		r.lanes = append(r.lanes, &removingLane{
 			Lane: retention.Lane{Store: r.store, Rule: rule, Interval: w.Settings.Retention.Interval},
@@ -150,11 +150,11 @@ func (r *remover) ready() bool {
 		return true
 	}
 	r.unconfirmed.Reset()
-	r.stuck.Store(new([]health.Problem))
+	r.stuck.Store(new([]problem.Case))
 	return false
 }
 
-func (r *remover) problems() []health.Problem { return *r.stuck.Load() }
+func (r *remover) problems() []problem.Case { return *r.stuck.Load() }
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if len(r.lanes) == 0 {
@@ -163,7 +163,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if err := r.readLanes(ctx); err != nil {
 		return 0, err
 	}
-	var stuck []health.Problem
+	var stuck []problem.Case
 	defer r.stuck.Store(&stuck)
 	for _, l := range r.lanes {
 		if slices.Contains(r.unasked, l.Rule.Lane) {
@@ -174,7 +174,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		}
 		failed = errors.Join(failed, l.failure)
 		if l.Unconfirmed > 0 {
-			stuck = append(stuck, health.New("retention.unconfirmed", health.Warn,
+			stuck = append(stuck, problem.New("retention.unconfirmed", problem.Warn,
 				"run `weir reconcile list` to see which hours differ; `weir retention` shows the lane's rule",
 				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))
 		}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // secretWatch reports the lanes whose secret was replaced by one that can't be used. Such a lane works until its old
@@ -17,7 +17,7 @@ type secretWatch struct {
 	config *config.Config
 
 	mu    sync.Mutex
-	found []health.Problem
+	found []problem.Case
 }
 
 const checkSecretsEvery = 30 * time.Second
@@ -27,10 +27,10 @@ func (w *secretWatch) job() job.Job {
 }
 
 func (w *secretWatch) check(context.Context) {
-	var found []health.Problem
+	var found []problem.Case
 	for lane := range sorted.Map(w.config.Lanes) {
 		if err := w.config.CheckSecretFiles(lane); err != nil {
-			p := health.New("account.secret_file", health.Bad,
+			p := problem.New("account.secret_file", problem.Bad,
 				"Correct the file before the old secret expires or the relay restarts.",
 				"A relay still uses the old secret of lane `%s`, since it can't use the new one: %v", lane, err)
 			found = append(found, p.In(lane))
@@ -41,7 +41,7 @@ func (w *secretWatch) check(context.Context) {
 	w.found = found
 }
 
-func (w *secretWatch) problems() []health.Problem {
+func (w *secretWatch) problems() []problem.Case {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.found

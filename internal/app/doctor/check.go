@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -22,9 +22,9 @@ import (
 // Doctor runs the checks and collects their findings.
 type Doctor struct {
 	Config     *config.Config
-	Pool       *connect.Pool                          // like the relay's
-	Look       func(machine.DB) home.Looker           // as the relay does
-	Health     func(context.Context) []health.Problem // what weir knows to be wrong
+	Pool       *connect.Pool                        // like the relay's
+	Look       func(machine.DB) home.Looker         // as the relay does
+	Health     func(context.Context) []problem.Case // what weir knows to be wrong
 	Stream     replication.Config
 	Providers  *Providers // nil: they aren't asked
 	Among      bool       // other databases are examined too: findings have the label, and lack those of Common
@@ -38,9 +38,9 @@ type Doctor struct {
 	node     *citus.Node // nil without Citus
 	name     databases.Name
 	levels   []databases.Level
-	migrated bool             // the database has this program's schema
-	ahead    *time.Duration   // how far the database's clock is ahead of this machine's; nil if unknown
-	problems []health.Problem // from Health
+	migrated bool           // the database has this program's schema
+	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
+	problems []problem.Case // from Health
 	findings []Finding
 }
 
@@ -59,7 +59,7 @@ const (
 type Finding struct {
 	Database string `json:"database,omitempty"` // its label, if several were examined
 	Check    string `json:"check"`
-	Code     string `json:"code,omitempty"` // as in health.Problem; "" if all is well
+	Code     string `json:"code,omitempty"` // as in problem.Case; "" if all is well
 	Level    Level  `json:"level"`
 	What     string `json:"what"`
 	Fix      string `json:"fix,omitempty"`
@@ -82,7 +82,7 @@ func finding(check string, l Level, fix, format string, args ...any) Finding {
 }
 
 // findingOf returns a problem as the result of a check.
-func findingOf(check string, p health.Problem) Finding {
+func findingOf(check string, p problem.Case) Finding {
 	plain := strings.NewReplacer("`", "").Replace
 	f := finding(check, Level(p.Verdict()), plain(p.Fix), "%s", plain(strings.TrimSpace(p.Text+" "+p.Cause)))
 	if f.Level != OK {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // inSchema lists the checks that need weir's schema.
@@ -42,10 +42,10 @@ var checks = map[string]string{
 func (d *Doctor) health(ctx context.Context) {
 	d.problems = d.Health(ctx)
 	for _, p := range d.problems {
-		if p.Kind() == "stopped" && p.Since == nil { // no relay has ever run
-			p.Level = health.Info
+		if p.Family() == "stopped" && p.Since == nil { // no relay has ever run
+			p.Level = problem.Info
 		}
-		d.findings = append(d.findings, findingOf(cmp.Or(checks[p.Kind()], "lanes"), p))
+		d.findings = append(d.findings, findingOf(cmp.Or(checks[p.Family()], "lanes"), p))
 	}
 }
 

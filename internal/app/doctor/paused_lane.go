@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
 )
@@ -43,7 +43,7 @@ func takesNothing(ctx context.Context, e exporter.Exporter, found []Finding) (no
 
 // pauseOf returns the index of the problem that the relays have paused a lane, or -1.
 func (d *Doctor) pauseOf(lane string) int {
-	return slices.IndexFunc(d.problems, func(p health.Problem) bool { return p.Code == "paused.lane" && p.Lane == lane })
+	return slices.IndexFunc(d.problems, func(p problem.Case) bool { return p.Code == "paused.lane" && p.Lane == lane })
 }
 
 // joinPause adds the failure of a destination to the finding that the relays' lane is paused, if those relays have these
@@ -64,7 +64,7 @@ func (d *Doctor) joinPause(ctx context.Context, l provider) bool {
 	}
 	own := l.findings[0]
 	pause.Cause = "This check found: " + own.What
-	if pause.Level == health.Bad || !worked {
+	if pause.Level == problem.Bad || !worked {
 		pause.Text = strings.Replace(pause.Text, "No action needed: lane", "Lane", 1)
 		pause.Fix = own.Fix
 		pause.Broken = true
@@ -101,10 +101,10 @@ func (d *Doctor) comparePaused(ctx context.Context, l provider) (same, worked bo
 func (d *Doctor) dropStaleAccountFindings(l provider) {
 	for _, p := range d.problems {
 		foundAgain := func(own Finding) bool { return own.Level == Fail && strings.Contains(p.Text, own.What) }
-		if p.Kind() != "account" || p.Lane != l.lane || !slices.ContainsFunc(l.findings, foundAgain) {
+		if p.Family() != "account" || p.Lane != l.lane || !slices.ContainsFunc(l.findings, foundAgain) {
 			continue
 		}
-		stale := findingOf(checks[p.Kind()], p)
+		stale := findingOf(checks[p.Family()], p)
 		d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool { return f == stale })
 	}
 }

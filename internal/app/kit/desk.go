@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -32,7 +32,7 @@ const MostCases = 50
 
 // Case is a part of a problem that a person settles with one decision.
 type Case struct {
-	health.Subject
+	problem.Subject
 	Amount  string         // of Meter
 	Usage   unbilled.Usage // instead of Subject and Amount, for a case that can have several tenants or meters
 	Why     string

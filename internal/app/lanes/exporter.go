@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // New returns the exporter of a lane, with the settings and secrets of the configuration. Its error is a
@@ -35,19 +35,19 @@ func NewInspected(ctx context.Context, settings *config.Config, name string, log
 }
 
 // levels are those of an exporter's findings.
-var levels = map[exporter.Severity]health.Level{
-	exporter.OK:        health.Passed,
-	exporter.Unchecked: health.Info,
-	exporter.Warning:   health.Warn,
-	exporter.Error:     health.Bad,
+var levels = map[exporter.Severity]problem.Level{
+	exporter.OK:        problem.Passed,
+	exporter.Unchecked: problem.Info,
+	exporter.Warning:   problem.Warn,
+	exporter.Error:     problem.Bad,
 }
 
-func problemOf(code string, f exporter.Finding) health.Problem {
-	return health.New(code, levels[f.Severity], f.Fix, "%s", f.What)
+func problemOf(code string, f exporter.Finding) problem.Case {
+	return problem.New(code, levels[f.Severity], f.Fix, "%s", f.What)
 }
 
 // Check asks an exporter's destination whether it would take items. All results have the same code.
-func Check(ctx context.Context, e exporter.Checked, code string) (found []health.Problem) {
+func Check(ctx context.Context, e exporter.Checked, code string) (found []problem.Case) {
 	for _, f := range e.Check(ctx) {
 		found = append(found, problemOf(code, f))
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/metronome/environment"
@@ -43,10 +43,10 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	if !env.SendsUsage() {
 		return b, nil
 	}
-	b.Inspect = func(ctx context.Context) (found []health.Problem, _ error) {
+	b.Inspect = func(ctx context.Context) (found []problem.Case, _ error) {
 		issues, err := env.Inspect(ctx)
 		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
-			return []health.Problem{health.New("account.meters_unreadable", health.Warn,
+			return []problem.Case{problem.New("account.meters_unreadable", problem.Warn,
 				"correct metronome.token, unless it is meant for ingesting only",
 				"the billable metrics aren't checked: %v", err)}, nil
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/count/store"
@@ -41,11 +41,11 @@ type Billing struct {
 	Misfits func(context.Context) ([]string, error)
 
 	// Inspect checks the account. It is nil if there is nothing to check.
-	Inspect func(context.Context) ([]health.Problem, error)
+	Inspect func(context.Context) ([]problem.Case, error)
 	// Uninspected says what the lane does while Inspect fails.
 	Uninspected string
 	// Watch reports inspections until ctx ends. It is nil unless the exporter sets their pace itself.
-	Watch func(ctx context.Context, report func([]health.Problem, error))
+	Watch func(ctx context.Context, report func([]problem.Case, error))
 
 	// Poll makes a reconciler ask for reports of refused events, and Webhook receives them. Either may be nil.
 	Poll    func(*reconcile.Config, *connect.Pool)

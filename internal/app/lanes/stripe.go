@@ -9,8 +9,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -54,11 +54,11 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 			}
 			return found, err
 		},
-		Inspect: func(ctx context.Context) ([]health.Problem, error) {
+		Inspect: func(ctx context.Context) ([]problem.Case, error) {
 			return stripeProblems(connection.Of(e).Account.Inspect(ctx))
 		},
 		Uninspected: "delivering anyway, except windows and negative values until they are known",
-		Watch: func(ctx context.Context, report func([]health.Problem, error)) {
+		Watch: func(ctx context.Context, report func([]problem.Case, error)) {
 			connection.Of(e).Account.Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
 		},
 	}
@@ -75,13 +75,13 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 	return b, nil
 }
 
-func stripeProblems(issues []account.Issue, err error) (found []health.Problem, _ error) {
+func stripeProblems(issues []account.Issue, err error) (found []problem.Case, _ error) {
 	for _, issue := range issues {
-		level := health.Warn
+		level := problem.Warn
 		if issue.Severity == account.Error {
-			level = health.Bad
+			level = problem.Bad
 		}
-		p := health.New("account."+issue.Code, level, issue.Hint, "%s", issue.Detail)
+		p := problem.New("account."+issue.Code, level, issue.Hint, "%s", issue.Detail)
 		p.Meter = issue.Meter
 		found = append(found, p)
 	}

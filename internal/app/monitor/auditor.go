@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
@@ -90,7 +90,7 @@ func paceAudit(s *audit.Scan, alerting bool, took time.Duration) {
 }
 
 // raisesAlert reports whether a result of MeterProblems does. Its other warnings may stay for good.
-func raisesAlert(p health.Problem) bool {
+func raisesAlert(p problem.Case) bool {
 	return p.Fails() || p.Code == "thresholds.overdue" || p.Code == "usage.silent" || p.Code == "payers.no_customer"
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -71,7 +71,7 @@ func (in *Inspection) awaitingSums(ctx context.Context, o machine.OldItems) erro
 	grace := in.Settings.Billing(o.Lane).InvoiceGrace
 	rows := fetch.Rows(ctx, in.DB, "read the items that wait for sums", awaitingSQL, o.Lane, grace.Seconds(), in.openFrom[o.Lane], MostOpen, Most)
 	err := rows.One(&now, &since, &closes)
-	p := in.Add("old.awaiting_sums", health.Warn,
+	p := in.Add("old.awaiting_sums", problem.Warn,
 		"a running relay asks the provider, and then sends them. After lost commits, or if weir has just sent other usage of their hour, "+
 			"that takes 15 minutes to two hours",
 		"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them, "+
@@ -84,7 +84,7 @@ func (in *Inspection) awaitingSums(ctx context.Context, o machine.OldItems) erro
 		p.By = closes
 		p.Fix += ". They may miss an invoice: keep it a draft at the provider until they are sent. `weir list --state pending` shows the customers"
 	default:
-		p.Level = health.Info
+		p.Level = problem.Info
 	}
 	return err
 }

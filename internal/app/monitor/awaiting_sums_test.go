@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -14,13 +14,13 @@ import (
 func TestWhenAWaitForSumsNeedsAPerson(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited, periodEnded string // of the second customer
-		level               health.Level
+		level               problem.Level
 		near                bool
 	}{
-		"in time":            {"50 minutes", "-1 day", health.Info, false},
-		"the invoice waits":  {"50 minutes", "10 minutes", health.Info, false},
-		"an invoice is near": {"50 minutes", "40 minutes", health.Warn, true},
-		"overdue":            {"4 hours", "-1 day", health.Warn, false},
+		"in time":            {"50 minutes", "-1 day", problem.Info, false},
+		"the invoice waits":  {"50 minutes", "10 minutes", problem.Info, false},
+		"an invoice is near": {"50 minutes", "40 minutes", problem.Warn, true},
+		"overdue":            {"4 hours", "-1 day", problem.Warn, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)

@@ -3,7 +3,7 @@ package monitor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // Check is a part of an inspection. Run adds the problems that it finds.
@@ -13,7 +13,7 @@ type Check struct {
 }
 
 // Problems returns what the quick checks find, never nil.
-func (in Inspection) Problems(ctx context.Context) []health.Problem {
+func (in Inspection) Problems(ctx context.Context) []problem.Case {
 	in.openFrom = ReadOpenFrom(ctx, in.DB)
 	return in.run(ctx, append([]Check{
 		{"Locked items", checkLocked},
@@ -36,7 +36,7 @@ func (in Inspection) Problems(ctx context.Context) []health.Problem {
 }
 
 // MeterProblems is Problems for the checks that read all tenants or many windows. Relays make these less often.
-func (in Inspection) MeterProblems(ctx context.Context) []health.Problem {
+func (in Inspection) MeterProblems(ctx context.Context) []problem.Case {
 	refunds := Check{"Refunds after a failover", checkRefunds} // whoever looks need not have the relays' meters
 	if !in.Counts() {
 		return in.run(ctx, []Check{refunds})
@@ -51,13 +51,13 @@ func (in Inspection) MeterProblems(ctx context.Context) []health.Problem {
 }
 
 // run runs checks. One that fails is a problem too.
-func (in *Inspection) run(ctx context.Context, checks []Check) []health.Problem {
+func (in *Inspection) run(ctx context.Context, checks []Check) []problem.Case {
 	for _, c := range checks {
 		if err := c.Run(ctx, in); err != nil {
-			in.found = append(in.found, new(health.Unchecked(c.Of, err)))
+			in.found = append(in.found, new(problem.Unchecked(c.Of, err)))
 		}
 	}
-	all := []health.Problem{}
+	all := []problem.Case{}
 	for _, p := range in.found {
 		all = append(all, *p)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -55,14 +55,14 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 		}
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
 		needsPerson := in.lacksSums(d.Lane, relays)
-		level := health.Warn
+		level := problem.Warn
 		if !needsPerson {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 			forecast, byRelays, failure := in.correctionForecast(ctx, d.Lane)
 			young, unread := fetch.Value[bool](ctx, in.DB, "read the age of items in doubt", youngDoubtSQL, d.First, doubtTakes.Seconds())
 			err = errors.Join(err, failure, unread)
 			if byRelays && young && in.Settings.Reconcile.Enabled {
-				level = health.Info
+				level = problem.Info
 			}
 			fix = cmp.Or(forecast, fix)
 		}

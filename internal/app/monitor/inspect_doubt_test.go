@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -15,11 +15,11 @@ func TestRelaysGetADayForItemsInDoubt(t *testing.T) {
 	for _, c := range []struct {
 		age        string
 		reconciles bool
-		want       health.Level
+		want       problem.Level
 	}{
-		{"1 hour", true, health.Info},
-		{"1 hour", false, health.Warn},
-		{"25 hours", true, health.Warn},
+		{"1 hour", true, problem.Info},
+		{"1 hour", false, problem.Warn},
+		{"25 hours", true, problem.Warn},
 	} {
 		db.Exec(t, `SET LOCAL session_replication_role = replica;
 UPDATE weir.deliveries SET state = 'accepted', provider_ref = 'duplicate?', accepted_at = now() - interval '`+c.age+`'`)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // lostTime is a time of which this database may lack commits.
@@ -32,9 +32,9 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
 	namesSlot := in.Settings.Replication.Enabled
 	for _, lost := range recent {
-		level := health.Warn
+		level := problem.Warn
 		if lost.Cause == home.Upgrade || lost.Cause == home.Rewound { // as a rule, these lose nothing
-			level = health.Info
+			level = problem.Info
 		}
 		text := lost.condition() + ", items may have been sent that this database doesn't know"
 		fix := lost.advice(lanes)
@@ -50,7 +50,7 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 	}
 	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, lostcommits.LostTimeNotice.Seconds())
 	if switched != nil {
-		in.Add("slot.former_primary", health.Info, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
+		in.Add("slot.former_primary", problem.Info, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
 			inUTC(*switched), in.formerSlot()).Since = switched
 	}
 	return err

@@ -3,8 +3,8 @@ package monitor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // checkHomeName asks for the setting home if the database bills without it.
@@ -20,7 +20,7 @@ func checkHomeName(ctx context.Context, in *Inspection) error {
 	}
 	unnamed, err := home.BillsUnnamed(ctx, in.DB, billing)
 	if unnamed {
-		in.Add("copy.unnamed", health.Warn, home.NameAdvice,
+		in.Add("copy.unnamed", problem.Warn, home.NameAdvice,
 			"this database bills customers and has no `home`, so a relay on a snapshot of it could bill them again")
 	}
 	return err

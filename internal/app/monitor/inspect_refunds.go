@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // After a failover, relays take back what the provider has beyond the database. That alone doesn't show that usage is
@@ -193,7 +193,7 @@ func checkRefunds(ctx context.Context, in *Inspection) error {
 	in.warnOfMissing(missing)
 	if len(unknown) > 0 {
 		r := unknown[0]
-		in.Add("doubt.refund", health.Info,
+		in.Add("doubt.refund", problem.Info,
 			"If the application has recorded its lost usage again, the bills are right, and there is nothing to do. Otherwise record only "+
 				"the rows that `weir explain` lacks, with their original times. `weir reconcile list --resolved` shows the hours.",
 			"after a failover, relays have lowered %s to what this database has, such as the hour %s of %s on meter %s",
@@ -206,13 +206,13 @@ func (in *Inspection) warnOfMissing(missing []refund) {
 	const fix = "Don't enter this amount: it isn't what was lost. " + recordLostRows +
 		" This warning ends when the rows are back, or 7 days after the failover."
 	for _, r := range missing[:min(len(missing), refundsNamed)] {
-		found := in.Add("doubt.refund", health.Warn, fix,
+		found := in.Add("doubt.refund", problem.Warn, fix,
 			"usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
 			r.Lane, r.Amount, r.Billed, r.Event, inUTC(time.Unix(r.Hour, 0)))
-		found.Subject = health.Subject{Meter: r.Event, Customer: r.Billed}
+		found.Subject = problem.Subject{Meter: r.Event, Customer: r.Billed}
 	}
 	if more := len(missing) - refundsNamed; more > 0 {
-		in.Add("doubt.refund", health.Warn, "`weir reconcile list --resolved` shows all corrected hours, also those whose rows are back. "+recordLostRows,
+		in.Add("doubt.refund", problem.Warn, "`weir reconcile list --resolved` shows all corrected hours, also those whose rows are back. "+recordLostRows,
 			"usage was probably lost in %s too", units.Plural(more, "more hour"))
 	}
 }

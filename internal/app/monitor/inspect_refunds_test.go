@@ -78,7 +78,7 @@ SELECT record('a', 'api', 3, minute(29))`, ""},
 		db.Exec(t, `SET LOCAL session_replication_role = replica; `+tt.sql)
 		var got []string
 		for _, p := range append(in.Problems(t.Context()), in.MeterProblems(t.Context())...) {
-			if p.Code == "doubt.refund" || p.Kind() == "unchecked" {
+			if p.Code == "doubt.refund" || p.Family() == "unchecked" {
 				got = append(got, p.Verdict())
 				if p.Amount != "" || !strings.Contains(p.Fix, "only") {
 					t.Errorf("%s: it isn't safe to obey %+v", tt.name, p)

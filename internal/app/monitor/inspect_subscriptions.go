@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/routine"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 )
 
@@ -21,20 +21,20 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 	for _, s := range all {
 		switch {
 		case s.Problem != "" && s.Table == "":
-			in.Add("subscription.failing", health.Bad, "compare the subscription's view, grants and settings with docs/relay/tables.md",
+			in.Add("subscription.failing", problem.Bad, "compare the subscription's view, grants and settings with docs/relay/tables.md",
 				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "" && s.Waiting == 0:
-			in.Add("subscription.failing", health.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+			in.Add("subscription.failing", problem.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
 				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "":
-			in.Add("subscription.failing", health.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+			in.Add("subscription.failing", problem.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
 				"subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
 		case hasBacklog(s):
-			in.Add("subscription.pending", health.Info, "weir subscriptions shows whether their number falls",
+			in.Add("subscription.pending", problem.Info, "weir subscriptions shows whether their number falls",
 				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
 		if s.Held > 0 {
-			found := in.Add("subscription.held", health.Warn, "correct the rows or their mapping; weir subscriptions lists them",
+			found := in.Add("subscription.held", problem.Warn, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Broken = true
 			found.Unbilled = in.mayCarryUsage(ctx, s.Name)

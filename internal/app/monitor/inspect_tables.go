@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // checkTables warns of writes to attached and subscribed tables that can escape unnoticed.
@@ -19,7 +19,7 @@ func checkTables(ctx context.Context, in *Inspection) error {
 			return err
 		}
 		for _, unwatched := range all {
-			in.Add("usage.unwatched", health.Warn, "compare the table's set-up with docs/relay/tables.md", "%s", unwatched)
+			in.Add("usage.unwatched", problem.Warn, "compare the table's set-up with docs/relay/tables.md", "%s", unwatched)
 		}
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -84,7 +84,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	if !metered {
 		p, err := report.ReadProgress(ctx, in.DB)
 		if slices.ContainsFunc(p.Sources, func(s report.SourceProgress) bool { return s.Uncounted }) {
-			found := in.Add("usage.no_meters", health.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
+			found := in.Add("usage.no_meters", problem.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
 			found.Unbilled = true
 		}
 		if pgerr.Missing(err) { // without meters, the role need not read usage
@@ -104,12 +104,12 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		return err
 	}
 	for _, d := range differences {
-		if slices.ContainsFunc(questions, func(q health.Problem) bool { return q.Meter == d.Meter }) {
+		if slices.ContainsFunc(questions, func(q problem.Case) bool { return q.Meter == d.Meter }) {
 			continue
 		}
-		level := health.Warn
+		level := problem.Warn
 		if d.Mode() || d.Shadow() {
-			level = health.Bad
+			level = problem.Bad
 		}
 		in.Add("meters.differ", level, d.Mend(), "%v", d)
 	}
@@ -127,11 +127,11 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
-			found := in.Add("usage.source", health.Bad, "until then, it isn't billed in full: see weir usage status",
+			found := in.Add("usage.source", problem.Bad, "until then, it isn't billed in full: see weir usage status",
 				"%s: %s", s.Relation(), s.Problem)
 			found.Unbilled = true
 		case s.Uncounted && age > uncountedFor:
-			found := in.Add("usage.uncounted", health.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+			found := in.Add("usage.uncounted", problem.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 			found.Since = &s.CutAt
 		}
 	}
@@ -154,7 +154,7 @@ func (in *Inspection) addDrift(ctx context.Context, p report.Progress) {
 		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them, and the queue shows the error
 	}
 	for _, drift := range p.Drift {
-		found := in.Add("usage.drift", health.Bad, report.MendDrift, "%s", drift)
+		found := in.Add("usage.drift", problem.Bad, report.MendDrift, "%s", drift)
 		found.Unbilled = true
 		i := slices.IndexFunc(escapes, func(e unbilled.Escapes) bool {
 			return e.Source == sources[drift] && len(e.Shares) > 0 && e.Shares[0].Tenant != ""
@@ -163,7 +163,7 @@ func (in *Inspection) addDrift(ctx context.Context, p report.Progress) {
 			continue
 		}
 		largest := escapes[i].Shares[0]
-		found.Subject = health.Subject{Tenant: largest.Tenant, Meter: largest.Meter}
+		found.Subject = problem.Subject{Tenant: largest.Tenant, Meter: largest.Meter}
 		found.Amount = largest.Amount
 		found.Text += ". One difference is " + found.Whose()
 		found.Fix = "settle the rows in the console's queue, or " + found.Fix
@@ -171,7 +171,7 @@ func (in *Inspection) addDrift(ctx context.Context, p report.Progress) {
 }
 
 // addAll adds the results of another package's check.
-func (in *Inspection) addAll(found []health.Problem, err error) error {
+func (in *Inspection) addAll(found []problem.Case, err error) error {
 	for _, p := range found {
 		in.found = append(in.found, &p)
 	}
@@ -186,7 +186,7 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 	}
 	strays, err := report.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
 	for _, s := range strays {
-		found := in.Add("usage.unknown_lane", health.Bad,
+		found := in.Add("usage.unknown_lane", problem.Bad,
 			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
 			"weir.customers has rows for the lane %s, which isn't configured, so tenants such as %q have no customer in the lane %s",
 			s.Unknown, s.Tenant, s.Lane)
@@ -206,19 +206,19 @@ func checkOddUsage(ctx context.Context, in *Inspection) error {
 		if m, configured := in.Settings.Usage.Meters[w.Meter]; w.Kind == "silent" && (!configured || m.Repeat) {
 			continue
 		}
-		level := health.Warn
+		level := problem.Warn
 		if w.Kind == "stopped_readings" || w.Kind == "no_readings" { // the bill gets worse by the hour
-			level = health.Bad
+			level = problem.Bad
 		}
 		if w.Kind == "planned" {
-			level = health.Info
+			level = problem.Info
 		}
 		aggregate := in.Settings.Usage.Meters[w.Meter].Aggregate
 		if w.Kind == "future" && (aggregate == "sum" || aggregate == "count") { // no item of it is in the queue
-			level = health.Bad
+			level = problem.Bad
 		}
 		found := in.Add("usage."+w.Kind, level, w.Fix, "%s", w.Problem)
-		found.Subject = health.Subject{Meter: w.Meter, Tenant: w.TenantKey}
+		found.Subject = problem.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -16,7 +16,7 @@ func TestInspectionFindsCustomersOfNoLane(t *testing.T) {
 	db := pgtest.Migrated(t)
 	c := &config.Config{Lanes: map[string]*config.Lane{"billing": {}, "hooks": {}}}
 	c.Usage.Meters = map[string]count.Meter{"tokens": {Lane: "billing"}, "seats": {Lane: "billing"}}
-	after := func(sql string) []health.Problem {
+	after := func(sql string) []problem.Case {
 		db.Exec(t, sql)
 		return Inspection{DB: relaytest.Pool(t, db), Settings: c}.MeterProblems(t.Context())
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -50,7 +50,7 @@ func checkVerification(ctx context.Context, in *Inspection) error {
 	}
 	for _, a := range all {
 		add := func(code string, since *time.Time, fix, text string) {
-			p := in.Add(code, health.Warn, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
+			p := in.Add(code, problem.Warn, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
 			p.Lane = a.Lane
 			p.Since = since
 			p.Cause = a.Cause

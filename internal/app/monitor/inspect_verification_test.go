@@ -35,7 +35,7 @@ func TestVerificationBehind(t *testing.T) {
 		in := &Inspection{DB: relaytest.Pool(t, db), Settings: settings}
 		got := ""
 		for _, p := range in.run(t.Context(), []Check{{Of: "Verification", Run: checkVerification}}) {
-			got += p.Case()
+			got += p.Name()
 		}
 		if got != step.want {
 			t.Errorf("%s: got %q, want %q", step.update, got, step.want)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -28,7 +28,7 @@ type Recorder struct {
 	// Verifying returns nil for a lane that isn't compared with its provider. It may be nil itself.
 	Verifying func(lane string) *Verifying
 	// Problems returns those of the Report. It may be nil.
-	Problems func() []health.Problem
+	Problems func() []problem.Case
 	// Redact removes secrets from the texts of errors.
 	Redact func(string) string
 	// Interval is the time between two looks at the status. Defaults to 2 s.
@@ -118,7 +118,7 @@ func (r *Recorder) take(s *sample) {
 		r.report.Problems = append(r.report.Problems, p)
 	}
 	for _, p := range fresh { // the event outlasts the relay
-		r.journal.tell(s, Event{Kind: p.Kind(), Level: p.Level}, "%s", r.Redact(p.Text))
+		r.journal.tell(s, Event{Kind: p.Family(), Level: p.Level}, "%s", r.Redact(p.Text))
 	}
 	r.samples = append(r.samples, s)
 	r.journal.follow(before, s, &r.report)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"
@@ -118,7 +118,7 @@ func TestFailedWriteGoesWithTheNextAndIdleRelayWritesNothing(t *testing.T) {
 func TestProblemsAreReportedWithoutFigures(t *testing.T) {
 	db := pgtest.Migrated(t)
 	p := play(t, db, "a", replication.Streaming)
-	p.Problems = func() []health.Problem { return []health.Problem{{Code: "job.overdue"}} }
+	p.Problems = func() []problem.Case { return []problem.Case{{Code: "job.overdue"}} }
 	db.Exec(t, `ALTER TABLE weir.rollups RENAME TO away`)
 	if p.try(sendsTen) == nil {
 		t.Fatal("want an error without the table")

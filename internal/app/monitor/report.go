@@ -6,7 +6,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
@@ -23,7 +23,7 @@ type Report struct {
 	Lanes    map[string]LaneReport `json:"lanes"`
 	Troubles []relay.Trouble       `json:"troubles,omitempty"`
 	// Problems are what only the relay's process knows, besides its Troubles.
-	Problems []health.Problem `json:"problems,omitempty"`
+	Problems []problem.Case `json:"problems,omitempty"`
 	// Usage is nil if the relay has no meters.
 	Usage *count.Status `json:"usage,omitempty"`
 }

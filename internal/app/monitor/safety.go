@@ -7,9 +7,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -53,7 +53,7 @@ type Safety struct {
 	// Follows reports that the database follows tables, or has done so. Any role can tell that.
 	Follows bool `json:"follows_tables,omitempty"`
 	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
-	Problems []health.Problem `json:"problems"`
+	Problems []problem.Case `json:"problems"`
 }
 
 // Difference is what the provider has more in an hour; negative if it has less.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/relay"
@@ -23,19 +23,19 @@ func TestSymptomsLastAndFade(t *testing.T) {
 	}
 	for _, c := range []struct {
 		want         string // "": nothing is reported
-		level        health.Level
+		level        problem.Level
 		after, fades time.Duration
 		set          func(*relay.Status)
 	}{
-		{"makes no progress in lane `stripe`", health.Bad, 10 * time.Second, 0, stuck},
-		{"", health.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
-		{"", health.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
-		{"came too late", health.Warn, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
-		{"new slot (slot_lost)", health.Warn, 0, 4 * time.Minute, recreated(replication.ReasonLost)},
-		{"new slot (other_timeline)", health.Info, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
-		{"doesn't read the WAL: too much", health.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
-		{"hasn't saved its WAL position", health.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
-		{"", health.Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
+		{"makes no progress in lane `stripe`", problem.Bad, 10 * time.Second, 0, stuck},
+		{"", problem.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
+		{"", problem.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
+		{"came too late", problem.Warn, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
+		{"new slot (slot_lost)", problem.Warn, 0, 4 * time.Minute, recreated(replication.ReasonLost)},
+		{"new slot (other_timeline)", problem.Info, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
+		{"doesn't read the WAL: too much", problem.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
+		{"hasn't saved its WAL position", problem.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
+		{"", problem.Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
 	} {
 		r, began := &Recorder{DB: relaytest.Pool(t, db), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {

@@ -1,7 +1,7 @@
 // Package job runs the periodic work beside the lanes.
 //
 // A Runner owns the pauses, the retries, the time limits, and the rule that a failure is logged once. It knows each
-// job's last success and cost. A job that goes on failing is a health.Problem. No failure stops another job, or delivery.
+// job's last success and cost. A job that goes on failing is a problem.Case. No failure stops another job, or delivery.
 //
 // Every relay runs every job. Where only one of them may do the work, the job first asks the database for its turn.
 package job

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // OverdueCode is the Code of a job that has no problem of its own.
@@ -100,25 +100,25 @@ func (r *Runner) Records() (all []Record) {
 
 // Problems returns the jobs that go on failing, and those that bills wait for in vain. Only runs count, so a relay that
 // has just started has none, nor one whose jobs aren't ready.
-func (r *Runner) Problems() (all []health.Problem) {
+func (r *Runner) Problems() (all []problem.Case) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, j := range r.jobs {
 		s := j.streak
-		level := health.Warn
+		level := problem.Warn
 		switch {
 		case j.Code == "":
 			continue
 		case j.Bills && !j.began.IsZero() && time.Since(j.began) > harmsAfter:
-			level = health.Bad
+			level = problem.Bad
 			s = streak{Since: j.began, Error: "a run hasn't ended for an hour", Fix: "end what it waits for in pg_stat_activity"}
 		case s.Failures < 2 || j.Code == OverdueCode && s.Lasted < patience:
 			continue
 		case j.Bills && s.Failures > 2 && s.Lasted >= harmsAfter:
-			level = health.Bad
+			level = problem.Bad
 		}
 		fix := cmp.Or(s.Fix, "if this lasts, look up the error in the logs of the relay and of Postgres") + "; the relay tries again by itself"
-		p := health.New(j.Code, level, fix, "%s: %s", j.Failure, s.Error)
+		p := problem.New(j.Code, level, fix, "%s: %s", j.Failure, s.Error)
 		p.Since = &s.Since
 		p.Lane = j.Lane
 		all = append(all, p)

@@ -36,9 +36,9 @@ var code = regexp.MustCompile(`(?:Code(?::| =) +|\bcode\(\) string \{ return |\b
 // Codes returns the sorted codes. One whose case is computed ends in a dot.
 func Codes(root string) ([]string, error) {
 	all := map[string]bool{}
-	for _, folder := range []string{"app/*", "app/feature/*", "core/*"} {
+	for _, folder := range []string{"app/*", "app/feature/*", "core/*", "engine/collect/follow", "engine/verify/payers"} {
 		err := eachFile(filepath.Join(root, "internal", folder, "*.go"), func(name, text string) {
-			usesProblems := strings.Contains(text, "health.") || strings.Contains(text, "job.") || name == "health.go"
+			usesProblems := strings.Contains(text, "problem.") || strings.Contains(text, "job.") || name == "source.go"
 			if strings.HasSuffix(name, "_test.go") || !usesProblems {
 				return
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 )
 
@@ -51,7 +51,7 @@ func unsettledCases(ctx context.Context, db *admin.Database) (all []kit.Case, er
 			causes = append(causes, "not carried: "+l.PolicyNote)
 		}
 		c := kit.Case{
-			Subject: health.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
+			Subject: problem.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
 			Amount:  l.Amount.String(),
 			Why:     "Period from " + l.Start.UTC().Format("2 Jan") + ": " + strings.Join(causes, "; "),
 		}

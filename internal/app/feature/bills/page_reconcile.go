@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -146,14 +146,14 @@ func (d driftRow) Filter() url.Values {
 }
 
 // Level returns how urgently the hour needs a person.
-func (d driftRow) Level() health.Level {
+func (d driftRow) Level() problem.Level {
 	switch {
 	case d.Explained:
-		return health.Info
+		return problem.Info
 	case d.Side == "unclear" && !d.Refused():
-		return health.Warn
+		return problem.Warn
 	}
-	return health.Bad
+	return problem.Bad
 }
 
 // Amount returns the size of the difference.

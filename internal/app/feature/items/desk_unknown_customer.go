@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 func unknownCustomerDesk() kit.Desk {
@@ -28,7 +28,7 @@ func unknownCustomerCases(ctx context.Context, db *admin.Database) (all []kit.Ca
 	for _, m := range found {
 		flags := url.Values{"items": {m.Selection().Encode()}}
 		all = append(all, kit.Case{
-			Subject: health.Subject{Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0]},
+			Subject: problem.Subject{Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0]},
 			Why:     "Stripe has dropped " + misaddressedWords(m) + ".",
 			Advice:  "First correct the tenant's customer where it comes from. Then enter the right one here.",
 			Choices: []kit.Choice{{Command: "change customer", Flags: flags, Asks: "customer"}},

@@ -15,8 +15,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -28,7 +28,7 @@ type queuePage struct {
 	Now     time.Time
 	LastAct *action.Act // if nothing waits
 
-	Needs    []health.Problem // those that the title and the badge count, less those that a desk describes
+	Needs    []problem.Case // those that the title and the badge count, less those that a desk describes
 	NeedsErr error
 	Usage    bool // some isn't billed, and is no item
 	Unbilled unbilled.Usage
@@ -146,7 +146,7 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 }
 
 // isOnDesk reports whether a desk's cases say all that a problem does. One without a meter has no case.
-func (p *queuePage) isOnDesk(problem health.Problem) bool {
+func (p *queuePage) isOnDesk(problem problem.Case) bool {
 	return problem.Meter != "" && slices.ContainsFunc(p.Desks, func(d deskPart) bool {
 		return !d.Full() && slices.ContainsFunc(d.Rows, func(c kit.Case) bool { return c.Replaces == problem.Code })
 	})

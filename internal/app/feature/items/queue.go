@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/machine"
 )
@@ -87,8 +87,8 @@ func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 }
 
 // elsewhere returns the sentence that keeps an empty queue from being taken for an all-clear, or "".
-func elsewhere(others []health.Problem) string {
-	if slices.ContainsFunc(others, func(p health.Problem) bool { return p.Urgent }) {
+func elsewhere(others []problem.Case) string {
+	if slices.ContainsFunc(others, func(p problem.Case) bool { return p.Urgent }) {
 		return " But something else needs you now: run weir status."
 	}
 	if len(others) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -63,7 +63,7 @@ func (p *databasesPage) add() {
 			p.Failed++
 		case s.Overview == nil:
 			p.Unread++
-		case s.Level() != health.Info && !s.Overview.OnlyWaits():
+		case s.Level() != problem.Info && !s.Overview.OnlyWaits():
 			p.Needy++
 		}
 		if s.Overview != nil && s.Overview.Stopped() {
@@ -80,7 +80,7 @@ func (p *databasesPage) add() {
 		parts = append(parts, o.Usage.Parts()...)
 	}
 	p.Usage = unbilled.Add(parts)
-	order := []health.Level{health.Bad, health.Warn, health.Info}
+	order := []problem.Level{problem.Bad, problem.Warn, problem.Info}
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int {
 		return cmp.Or(stoppedFirst(a)-stoppedFirst(b), slices.Index(order, a.Level())-slices.Index(order, b.Level()))
 	})

@@ -5,19 +5,19 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 func TestDatabaseWithOnlyAYoungWaitNeedsNobodyYet(t *testing.T) {
-	wait := health.Problem{Level: health.Warn, UrgentAt: new(time.Now().Add(time.Minute))}
-	decision := health.Problem{Level: health.Warn}
+	wait := problem.Case{Level: problem.Warn, UrgentAt: new(time.Now().Add(time.Minute))}
+	decision := problem.Case{Level: problem.Warn}
 	for name, tt := range map[string]struct {
-		needs []health.Problem
+		needs []problem.Case
 		want  int
 	}{
-		"a wait":                {needs: []health.Problem{wait}, want: 0},
-		"a decision":            {needs: []health.Problem{decision}, want: 1},
-		"a wait and a decision": {needs: []health.Problem{wait, decision}, want: 1},
+		"a wait":                {needs: []problem.Case{wait}, want: 0},
+		"a decision":            {needs: []problem.Case{decision}, want: 1},
+		"a wait and a decision": {needs: []problem.Case{wait, decision}, want: 1},
 	} {
 		p := databasesPage{Rows: []*summary{{Overview: &admin.Overview{Flow: &admin.Flow{}, Needs: tt.needs}}}}
 		p.add()

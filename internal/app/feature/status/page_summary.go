@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // summary is what the first page knows of one of several databases. It has neither Overview nor Err before the first answer.
@@ -16,29 +16,29 @@ type summary struct {
 }
 
 // Level returns how urgently the database needs a person.
-func (s *summary) Level() health.Level {
+func (s *summary) Level() problem.Level {
 	switch {
 	case s.Err != nil:
-		return health.Bad
+		return problem.Bad
 	case s.Overview == nil:
-		return health.Info
+		return problem.Info
 	case s.Need() != nil && s.Need().Urgent:
-		return health.Bad
+		return problem.Bad
 	case s.Need() != nil:
 		return s.Need().Level
 	case s.Overview.Err() != nil:
-		return health.Warn
+		return problem.Warn
 	}
-	return health.Info
+	return problem.Info
 }
 
 // Need returns the first of the worst problems that need a person, or nil.
-func (s *summary) Need() (worst *health.Problem) {
+func (s *summary) Need() (worst *problem.Case) {
 	for _, n := range s.Overview.Needs {
-		if n.Urgent || n.Level == health.Bad {
+		if n.Urgent || n.Level == problem.Bad {
 			return &n
 		}
-		if n.Level == health.Warn && worst == nil {
+		if n.Level == problem.Warn && worst == nil {
 			worst = &n
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
@@ -38,7 +38,7 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 		}
 		for _, n := range s.Needs {
 			var text strings.Builder
-			printNeeds(kit.Text{Writer: &text}, []health.Problem{n}, s.Now)
+			printNeeds(kit.Text{Writer: &text}, []problem.Case{n}, s.Now)
 			needs.Add(kit.Shape(o.Database, text.String()), o.Database, o.Settings.Advise(strings.Replace(text.String(), sanitize.Line(n.Text), "["+o.Database+"] "+sanitize.Line(n.Text), 1)))
 		}
 	}
@@ -68,7 +68,7 @@ func urgentFirst(a, b kit.Outcome[*admin.Status]) int {
 	return rank(a) - rank(b)
 }
 
-func isUrgent(p health.Problem) bool { return p.Urgent }
+func isUrgent(p problem.Case) bool { return p.Urgent }
 
 func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 	var read []*admin.Status
@@ -130,7 +130,7 @@ func statusRow(label string, s *admin.Status, shown []machine.State, totals map[
 		}
 	}
 	for _, n := range s.Needs {
-		if n.Level != health.Info && !s.OnlyWaits {
+		if n.Level != problem.Info && !s.OnlyWaits {
 			needs++
 		}
 	}

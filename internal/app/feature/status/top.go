@@ -17,7 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // topCommand returns weir top, the console's overview for a terminal.
@@ -168,9 +168,9 @@ func printTop(w kit.Text, t *admin.Top) {
 }
 
 // printNeeds prints what weir knows to be wrong.
-func printNeeds(w kit.Text, needs []health.Problem, now time.Time) {
+func printNeeds(w kit.Text, needs []problem.Case, now time.Time) {
 	for _, n := range needs {
-		mark := map[health.Level]string{health.Bad: "!!", health.Warn: "!"}[n.Level]
+		mark := map[problem.Level]string{problem.Bad: "!!", problem.Warn: "!"}[n.Level]
 		if n.Urgent {
 			mark = "!!"
 		}
@@ -194,7 +194,7 @@ func printGaps(w kit.Text, gaps []admin.Gap) {
 }
 
 // DeadlineOf says how long a problem can wait, or is "".
-func DeadlineOf(n health.Problem, now time.Time) string {
+func DeadlineOf(n problem.Case, now time.Time) string {
 	switch {
 	case n.Urgent && n.Resend:
 		return "Act now. A resend is safe for another " + units.Age(n.By.Sub(now)) + "."
@@ -208,7 +208,7 @@ func DeadlineOf(n health.Problem, now time.Time) string {
 	switch left := n.By.Sub(now); {
 	case left <= 0:
 		return "The invoice closed " + units.Age(-left) + " ago."
-	case n.Kind() == "drift" || n.Kind() == "held":
+	case n.Family() == "drift" || n.Family() == "held":
 		return "Act within " + units.Age(left) + ", before the invoice closes."
 	default: // it counts from the items' insertion
 		return "Act within " + units.Age(left) + ", before the invoice closes. Usage of an earlier billing period may be late already."
@@ -216,7 +216,7 @@ func DeadlineOf(n health.Problem, now time.Time) string {
 }
 
 // commandFor returns the command that shows more of a problem, or "".
-func commandFor(n health.Problem) string {
+func commandFor(n problem.Case) string {
 	if n.Item != 0 {
 		return fmt.Sprint("weir show ", n.Item)
 	}
@@ -227,5 +227,5 @@ func commandFor(n health.Problem) string {
 		"drift":    "weir reconcile list",
 		"invoice":  "weir invoices late",
 		"held":     "weir usage status",
-	}[n.Kind()]
+	}[n.Family()]
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -34,7 +34,7 @@ func heldCases(ctx context.Context, db *admin.Database) (all []kit.Case, err err
 	found, err := unbilled.ReadHeld(ctx, db, "", kit.MostCases)
 	for _, h := range found {
 		c := kit.Case{
-			Subject: health.Subject{Tenant: h.Tenant, Meter: h.Meter},
+			Subject: problem.Subject{Tenant: h.Tenant, Meter: h.Meter},
 			Amount:  h.Amount,
 			Why:     admin.HeldFor(h.Reason).InLane(h.RowLane).Words,
 		}

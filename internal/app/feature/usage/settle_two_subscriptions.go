@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
@@ -92,7 +92,7 @@ func overlapCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ er
 		p := payers.DoubledWarning(o.lane, o.Overlap)
 		flags := url.Values{"why": {payers.TwoSubscriptions}, "customer": {o.Customer}, "dismiss": {"true"}}
 		all = append(all, kit.Case{
-			Subject:  health.Subject{Lane: o.lane, Customer: o.Customer, Meter: p.Meter},
+			Subject:  problem.Subject{Lane: o.lane, Customer: o.Customer, Meter: p.Meter},
 			Why:      "The " + p.Text + ".",
 			Advice:   "To bill it once, " + payers.DoubledRemedy(o.Overlap) + ". If both are intended, dismiss the warning.",
 			Choices:  []kit.Choice{{Command: "dismiss warning", Flags: flags}},

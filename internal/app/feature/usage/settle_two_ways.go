@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
@@ -105,7 +105,7 @@ func twoWaysCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ er
 			return url.Values{"why": {count.TwoWays}, "meter": {meter}, "events": {events}}
 		}
 		all = append(all, kit.Case{
-			Subject: health.Subject{Meter: meter},
+			Subject: problem.Subject{Meter: meter},
 			Why:     why.Words + ".",
 			Advice:  "If they are the same events, stop one of the two ways, and then bill them once. If they differ, bill both.",
 			Choices: []kit.Choice{

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // cause says what has happened to some rows, and what to do about it.
@@ -408,7 +408,7 @@ func (b Backlog) fix() string {
 }
 
 // Problem returns the backlog as a problem. Its amount is that of the first meter, for all tenants.
-func (b Backlog) Problem() health.Problem {
+func (b Backlog) Problem() problem.Case {
 	if b.OnlyFree() {
 		return b.freeProblem()
 	}
@@ -420,11 +420,11 @@ func (b Backlog) Problem() health.Problem {
 		}
 		fixes = append(fixes, part.fix())
 	}
-	p := health.New(b.code(), health.Bad, strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
-	p.Subject = health.Subject{Meter: usage[0].Meter, Tenant: usage[0].Shares[0].Tenant}
+	p := problem.New(b.code(), problem.Bad, strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
+	p.Subject = problem.Subject{Meter: usage[0].Meter, Tenant: usage[0].Shares[0].Tenant}
 	p.Amount = usage[0].Quantity.Net()
 	if b.reason().maybeBilled {
-		p.Level = health.Warn
+		p.Level = problem.Warn
 		p.Broken = false
 	} else {
 		p.Unbilled = true
@@ -439,11 +439,11 @@ func (b Backlog) Problem() health.Problem {
 
 // freeProblem returns the problem of rows that nobody pays for. It needs a person only if the meter's SQL fails, which
 // may hit a payer next, and keeps the table from being compared.
-func (b Backlog) freeProblem() health.Problem {
+func (b Backlog) freeProblem() problem.Case {
 	const format = "%s. These rows are all of tenants who don't pay, so nothing is owed."
 	if b.AwaitsRepair() {
-		return health.New(b.code(), health.Bad, b.Advice(), format, b.Why())
+		return problem.New(b.code(), problem.Bad, b.Advice(), format, b.Why())
 	}
 	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
-	return health.New(b.code(), health.Info, "No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why())
+	return problem.New(b.code(), problem.Info, "No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why())
 }

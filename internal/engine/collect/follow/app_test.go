@@ -125,7 +125,7 @@ func (a *app) bills(want string) {
 	a.must(err)
 	var got []string
 	for _, p := range problems {
-		got = append(got, p.Case())
+		got = append(got, p.Name())
 	}
 	if strings.Join(got, " ") != codes {
 		a.Fatalf("got the problems %+v, want %q", problems, codes)

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // Comparison says how one meter of a followed table compares with what its rows were billed.
@@ -223,7 +223,7 @@ func (c Comparison) whyNotCompared() string {
 func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
 // ComparisonProblems returns what the comparison has found, apart from the usage that it has set aside.
-func ComparisonProblems(ctx context.Context, db fetch.DB, config ComparisonConfig) (all []health.Problem, _ error) {
+func ComparisonProblems(ctx context.Context, db fetch.DB, config ComparisonConfig) (all []problem.Case, _ error) {
 	if !config.Enabled {
 		return nil, nil
 	}
@@ -238,11 +238,11 @@ func ComparisonProblems(ctx context.Context, db fetch.DB, config ComparisonConfi
 }
 
 // findings returns the problems of the table.
-func (c Comparison) findings() (all []health.Problem) {
+func (c Comparison) findings() (all []problem.Case) {
 	value := fmt.Sprintf("usage.tables.%s.meters.%s.value", c.Source, c.Meter)
 	if c.Result != nil && c.Result.Unpriced != nil {
 		rows := c.Result.Unpriced
-		p := health.New("tables.unpriced", health.Bad,
+		p := problem.New("tables.unpriced", problem.Bad,
 			"add the missing price, and `weir usage audit --compare` or a relay offers the rows for billing; "+
 				"if they are free, give them a price of 0",
 			"the lookup in %s finds nothing for %s of %s, so that usage isn't billed. The first is `%s` of tenant `%s`",
@@ -253,7 +253,7 @@ func (c Comparison) findings() (all []health.Problem) {
 	}
 	if c.Result != nil && c.Result.Stopped != nil {
 		rows := c.Result.Stopped
-		p := health.New("tables.stopped", health.Warn,
+		p := problem.New("tables.stopped", problem.Warn,
 			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`; "+
 				"a relay then offers the rows within usage.keep for billing. If the rows are meant to have none, run "+
 				"`weir usage settle --table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. "+
@@ -264,13 +264,13 @@ func (c Comparison) findings() (all []health.Problem) {
 		all = append(all, p)
 	}
 	if c.ChangingRow != "" {
-		all = append(all, health.New("tables.changing", health.Warn,
+		all = append(all, problem.New("tables.changing", problem.Warn,
 			"if the rows are counters, say so in usage.tables."+c.Source+".rows; to bill them as events, give the meter a since",
 			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
 			c.Table, c.ChangingRow, c.Meter))
 	}
 	if c.TakenBack != "" {
-		all = append(all, health.New("tables.taken_back", health.Info,
+		all = append(all, problem.New("tables.taken_back", problem.Info,
 			"`weir usage repeats` lists them, and `weir usage rebill` undoes this",
 			"billed rows of %s were inserted again, as when they are moved or restored, so weir has taken back %s of `%s` in the last week",
 			c.Table, c.TakenBack, c.Meter))
@@ -279,7 +279,7 @@ func (c Comparison) findings() (all []health.Problem) {
 }
 
 // shortfalls returns the problem that rows aren't compared although they could be.
-func (c Comparison) shortfalls() []health.Problem {
+func (c Comparison) shortfalls() []problem.Case {
 	var why, fix string
 	switch {
 	case c.Obstacle != "":
@@ -301,6 +301,6 @@ func (c Comparison) shortfalls() []health.Problem {
 	default:
 		return nil
 	}
-	return []health.Problem{health.New("tables.uncompared", health.Warn, fix,
+	return []problem.Case{problem.New("tables.uncompared", problem.Warn, fix,
 		"%s isn't fully compared with what it was billed for `%s`: %s", c.Table, c.Meter, why)}
 }

@@ -47,7 +47,7 @@ func (a *app) reports(want string) {
 	a.must(err)
 	var got []string
 	for _, p := range slices.Concat(waiting, found) {
-		got = append(got, p.Case())
+		got = append(got, p.Name())
 	}
 	if strings.Join(slices.Compact(got), " ") != want {
 		a.Fatalf("got the problems %+v and %+v, want %q", waiting, found, want)

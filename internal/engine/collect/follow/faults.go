@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // Faults is what is wrong with the triggers of followed tables.
 type Faults struct {
-	Problems []health.Problem // a bill is wrong, or a write may fail
+	Problems []problem.Case // a bill is wrong, or a write may fail
 	Warnings []Warning
 }
 
@@ -46,20 +46,20 @@ func (all *Faults) add(f fault) {
 	switch f.Kind {
 	case "privileges":
 		fix := "if that role doesn't own the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
-		all.Problems = append(all.Problems, health.New("tables.privileges", health.Bad, fix,
+		all.Problems = append(all.Problems, problem.New("tables.privileges", problem.Bad, fix,
 			"%s run as %s, who lacks privileges, so usage stays unbilled or writes fail", triggers, f.Role))
 	case "misread":
-		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, "rewrite that SQL in usage.tables, and "+MigrateUp,
+		all.Problems = append(all.Problems, problem.New("tables.misread", problem.Bad, "rewrite that SQL in usage.tables, and "+MigrateUp,
 			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))
 	case "altered":
-		all.Problems = append(all.Problems, health.New("tables.misread", health.Bad, MigrateUp,
+		all.Problems = append(all.Problems, problem.New("tables.misread", problem.Bad, MigrateUp,
 			"%s don't know today's type or expression of %s, so bills may be wrong", triggers, f.Detail))
 	case "inherited", "partition", "not_a_table", "replicated":
 		all.Problems = append(all.Problems, unseenWrites(f))
 	case "new_schema":
-		all.Problems = append(all.Problems, unfollowed(f, health.Bad))
+		all.Problems = append(all.Problems, unfollowed(f, problem.Bad))
 	case "namesake":
-		all.Problems = append(all.Problems, unfollowed(f, health.Warn))
+		all.Problems = append(all.Problems, unfollowed(f, problem.Warn))
 	case "owner":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
@@ -88,7 +88,7 @@ func (all *Faults) add(f fault) {
 }
 
 // unseenWrites explains a row of weir.unseen_writes.
-func unseenWrites(f fault) health.Problem {
+func unseenWrites(f fault) problem.Case {
 	var why, fix string
 	switch f.Kind {
 	case "inherited":
@@ -107,13 +107,13 @@ func unseenWrites(f fault) health.Problem {
 		why = "these are views, foreign or distributed tables: " + f.Detail
 		fix = "keep the billed rows in ordinary tables, or have the application insert their usage into weir.usage"
 	}
-	return health.New("tables.unseen", health.Bad, fix,
+	return problem.New("tables.unseen", problem.Bad, fix,
 		"the triggers of the table %s don't see all writes, so usage may be unbilled, since %s", f.Source, why)
 }
 
 // unfollowed explains a row of weir.unfollowed_namesakes.
-func unfollowed(f fault, level health.Level) health.Problem {
-	return health.New("tables.unfollowed", level,
+func unfollowed(f fault, level problem.Level) problem.Case {
+	return problem.New("tables.unfollowed", level,
 		"if a table holds copies or moved rows, or isn't meant to be billed, put `weir: not billed` into its comment, or "+
 			"into its schema's: an entry would bill such rows twice. Only if its rows were never billed, add an entry to "+
 			"usage.tables, with a `since` for them, and run `weir migrate up`. If that lists them as unbilled, "+

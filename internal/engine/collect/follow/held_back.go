@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // heldBack is the cause of a table whose existing rows weir can't read yet. A saved row for which the meter's SQL fails
@@ -31,9 +31,9 @@ func nameHoldingRows(all []Waiting) {
 
 // HeldBack returns the problems of the tables whose existing rows Apply couldn't read. Each is followed by the problem
 // of the unreadable rows that are the cause.
-func (s Settings) HeldBack(ctx context.Context, db fetch.DB) ([]health.Problem, error) {
+func (s Settings) HeldBack(ctx context.Context, db fetch.DB) ([]problem.Case, error) {
 	backlogs, err := s.Backlogs(ctx, db)
-	var problems []health.Problem
+	var problems []problem.Case
 	for _, held := range backlogs {
 		if !slices.ContainsFunc(held.Waiting, Waiting.isHeldBack) {
 			continue

@@ -6,14 +6,14 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // MigrateUp is the fix for a database that differs from the settings.
 const MigrateUp = "run `weir migrate up` with these settings, as the tables' owner"
 
 // Problems returns why usage of followed tables isn't billed.
-func (s Settings) Problems(ctx context.Context, db fetch.DB) (all []health.Problem, _ error) {
+func (s Settings) Problems(ctx context.Context, db fetch.DB) (all []problem.Case, _ error) {
 	backlogs, err := s.Backlogs(ctx, db)
 	for _, b := range backlogs {
 		all = append(all, b.Problem())

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // This file advises a person whose column has changed its unit before the settings did, as from dollars to cents.
@@ -102,13 +102,13 @@ type EarlierBills struct {
 }
 
 // StaysBilled says what earlier settings have billed otherwise than today's would. It reports whether there is any.
-func (c Comparison) StaysBilled() (p health.Problem, found bool) {
+func (c Comparison) StaysBilled() (p problem.Case, found bool) {
 	if !c.Compared() || c.Result.EarlierBills == nil {
 		return p, false
 	}
 	e := c.Result.EarlierBills
 	fix := "that is right for a new price; if the earlier settings were wrong, refund or bill the difference: " + howToCorrect
-	p = health.New("tables.earlier_settings", health.Info, fix,
+	p = problem.New("tables.earlier_settings", problem.Info, fix,
 		"%s of `%s` stay billed for %s of %s from %s to %s, for which today's settings give %s",
 		units.Thousands(e.Billed.String()), c.Meter, units.Plural(e.Rows, "row"), c.Table,
 		e.From.UTC().Format(time.RFC3339), e.To.Add(time.Second).UTC().Format(time.RFC3339),
@@ -140,7 +140,7 @@ type remapped struct {
 
 // AfterNewSettings says what stays billed after Apply has given meters another value. applied is what Apply has returned.
 // It compares small tables at once, as a relay soon would.
-func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all []health.Problem, _ error) {
+func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all []problem.Case, _ error) {
 	meters, err := fetch.Structs[remapped](ctx, c.DB, "look for new settings", remappedSQL, applied)
 	if err != nil || len(meters) == 0 {
 		return nil, err
@@ -159,7 +159,7 @@ func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all 
 		if p, found := table.StaysBilled(); found {
 			all = append(all, p)
 		} else if !table.Compared() {
-			all = append(all, health.New("tables.earlier_settings", health.Info,
+			all = append(all, problem.New("tables.earlier_settings", problem.Info,
 				"if those were wrong, `weir usage audit --compare` says by how much; to refund it, "+howToCorrect,
 				"what the earlier settings have billed of `%s` for rows of %s stays billed", table.Meter, table.Table))
 		}

@@ -9,14 +9,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Problems returns what keeps the view from being copied.
-func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem, error) {
+func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, error) {
 	var found outcome
 	if err := audit.Recall(ctx, db, outcomeKind, &found); err != nil {
 		return nil, err
@@ -33,13 +33,13 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]health.Problem
 		if found.Grant != "" {
 			fix = "run `" + found.Grant + "` and `weir migrate roles`"
 		}
-		return []health.Problem{health.New("payers.view", health.Bad, fix,
+		return []problem.Case{problem.New("payers.view", problem.Bad, fix,
 			"%s can't be read, so weir learns of no sign-up or cancellation: %s", view, found.Error)}, nil
 	case found.Unusable != "":
-		p := health.New("payers.row", health.Bad, "give the tenant one row, with a customer of at most 100 characters",
+		p := problem.New("payers.row", problem.Bad, "give the tenant one row, with a customer of at most 100 characters",
 			"%s has conflicting or invalid rows for tenant %q, which weir ignores", view, found.Unusable)
 		p.Tenant = found.Unusable
-		return []health.Problem{p}, nil
+		return []problem.Case{p}, nil
 	}
 	return nil, nil
 }
@@ -54,11 +54,11 @@ SELECT DISTINCT ON (name) c.exporter, name, c.tenant_key, c.customer
 
 // UnknownMeters returns a problem for each name in a payer's list of meters that is neither configured nor stored. If
 // it is misspelt, the meter that was meant passes for free.
-func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]health.Problem, error) {
-	found, err := fetch.Structs[health.Subject](ctx, db, "read weir.customers", unknownMetersSQL, configured)
-	var all []health.Problem
+func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]problem.Case, error) {
+	found, err := fetch.Structs[problem.Subject](ctx, db, "read weir.customers", unknownMetersSQL, configured)
+	var all []problem.Case
 	for _, s := range found {
-		p := health.New("payers.unknown_meter", health.Bad, "use the names of usage.meters in the column meters",
+		p := problem.New("payers.unknown_meter", problem.Bad, "use the names of usage.meters in the column meters",
 			"tenant %q pays for the meter %q, which doesn't exist; meters that its row doesn't list are free",
 			s.Tenant, s.Meter)
 		p.Subject = s
@@ -78,8 +78,8 @@ SELECT EXISTS (SELECT FROM unnest($2::text[]) name, weir.customers
     OR NOT EXISTS (SELECT FROM weir.windows) AND (EXISTS (SELECT FROM weir.outbox) OR EXISTS (SELECT FROM weir.packs))`
 
 // Forgotten returns a problem for each subscriber that no tenant has named for longer than a sign-up takes.
-func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Problem, error) {
-	var all []health.Problem
+func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]problem.Case, error) {
+	var all []problem.Case
 	for _, u := range s.Unnamed {
 		if s.Searched.Sub(u.Since) < signUpTakes || s.From != "" {
 			continue
@@ -93,7 +93,7 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Pr
 			continue
 		}
 		p := unnamedProblem(u, strings.Join(names, " alias "), s.Now)
-		p.Subject = health.Subject{Lane: s.Lane, Meter: u.Meter, Customer: u.Customer}
+		p.Subject = problem.Subject{Lane: s.Lane, Meter: u.Meter, Customer: u.Customer}
 		p.Since = &u.Since
 		p.Unbilled = true
 		all = append(all, p)
@@ -101,15 +101,15 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]health.Pr
 	return all, nil
 }
 
-func unnamedProblem(u periods.Unnamed, customer string, now time.Time) health.Problem {
+func unnamedProblem(u periods.Unnamed, customer string, now time.Time) problem.Case {
 	if u.Ended == nil {
-		return health.New("payers.unnamed", health.Bad,
+		return problem.New("payers.unnamed", problem.Bad,
 			"give its tenant this customer, and weir bills the usage since the subscription began; "+
 				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
 			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
 			customer, u.Meter, units.Age(now.Sub(u.Since)))
 	}
-	return health.New("payers.unnamed", health.Bad,
+	return problem.New("payers.unnamed", problem.Bad,
 		"look the customer up at the provider, and give its tenant this customer again: the usage during the subscription "+
 			"is then owed, as late usage if its invoice is finalized; if nothing is owed, insert the customer into "+
 			"weir.customers with any tenant_key",

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/freeusage"
-	"github.com/weir-relay/weir/internal/core/health"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,10 +19,10 @@ import (
 // is a problem until the amounts are added up. JoinQuestions then makes one of them all.
 
 // Unpriced returns a question for the raw usage that isn't sent for lack of a subscription or a price.
-func Unpriced(ctx context.Context, db machine.DB, lane string) (all []health.Problem, _ error) {
+func Unpriced(ctx context.Context, db machine.DB, lane string) (all []problem.Case, _ error) {
 	found, err := ledger.Part{DB: db, Lane: lane}.Unpriced(ctx)
 	for _, u := range found {
-		of := health.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
+		of := problem.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
 		all = append(all, Question(of, u.Amount, u.Answer))
 	}
 	return all, err
@@ -30,26 +30,26 @@ func Unpriced(ctx context.Context, db machine.DB, lane string) (all []health.Pro
 
 // Question returns the problem of some such usage. Its subject has no customer if it is that of many, and a tenant only
 // if the usage wasn't sent.
-func Question(of health.Subject, amount decimal.Decimal, answer string) health.Problem {
-	p := health.Problem{Code: "payers.no_price", Level: health.Warn, Unbilled: true, Subject: of, Answer: answer}
+func Question(of problem.Subject, amount decimal.Decimal, answer string) problem.Case {
+	p := problem.Case{Code: "payers.no_price", Level: problem.Warn, Unbilled: true, Subject: of, Answer: answer}
 	if name, _ := freeusage.Split(answer); name == freeusage.NoSubscription {
 		p.Code = "payers.no_subscription"
 	}
 	p.Amount = amount.String()
-	questions := []health.Problem{p}
+	questions := []problem.Case{p}
 	p.Text = questionText(questions)
 	p.Fix = questionFix(questions, nil)
 	return p
 }
 
 // JoinQuestions puts one problem in the place of all questions. given are the answers that the settings have.
-func JoinQuestions(problems []health.Problem, given freeusage.Answers) []health.Problem {
-	isQuestion := func(p health.Problem) bool { return p.Answer != "" }
+func JoinQuestions(problems []problem.Case, given freeusage.Answers) []problem.Case {
+	isQuestion := func(p problem.Case) bool { return p.Answer != "" }
 	first := slices.IndexFunc(problems, isQuestion)
 	if first < 0 {
 		return problems
 	}
-	questions := slices.DeleteFunc(slices.Clone(problems), func(p health.Problem) bool { return !isQuestion(p) })
+	questions := slices.DeleteFunc(slices.Clone(problems), func(p problem.Case) bool { return !isQuestion(p) })
 	joined := problems[first]
 	joined.Code = "invoice.free_or_owed"
 	joined.Answer = ""
@@ -61,7 +61,7 @@ func JoinQuestions(problems []health.Problem, given freeusage.Answers) []health.
 	return slices.Insert(slices.DeleteFunc(slices.Clone(problems), isQuestion), first, joined)
 }
 
-func questionText(questions []health.Problem) string {
+func questionText(questions []problem.Case) string {
 	var kinds []string
 	amounts := map[string][]string{}
 	for _, q := range questions {
@@ -89,17 +89,17 @@ func questionText(questions []health.Problem) string {
 	return sanitize.Line(text)
 }
 
-func questionFix(questions []health.Problem, given freeusage.Answers) string {
+func questionFix(questions []problem.Case, given freeusage.Answers) string {
 	fix := fmt.Sprintf("If such customers are free, set `usage.unbilled.free: [%s]`, less any kind that has to pay, "+
 		"and restart the relays. If the usage is owed, subscribe the customer or add the price.",
 		strings.Join(answersTo(questions, given), ", "))
-	wasSent := func(q health.Problem) bool { return q.Customer != "" && q.Tenant == "" }
+	wasSent := func(q problem.Case) bool { return q.Customer != "" && q.Tenant == "" }
 	if i := slices.IndexFunc(questions, wasSent); i >= 0 {
 		fix += fmt.Sprintf(" Unless you backdate that, bill by hand what `weir invoices late` lists and nobody has billed, "+
 			"and record it for each customer, as in `weir invoices write-off --billed-by-hand --customer %s --meter %s`.",
 			sanitize.Argument(questions[i].Customer), sanitize.Argument(questions[i].Meter))
 	}
-	if slices.ContainsFunc(questions, func(q health.Problem) bool { return q.Tenant != "" }) {
+	if slices.ContainsFunc(questions, func(q problem.Case) bool { return q.Tenant != "" }) {
 		fix += " weir then sends the raw usage that the subscription covers: bill by hand only what `weir explain` " +
 			"still shows as free after that, unless somebody has billed it."
 	}
@@ -108,7 +108,7 @@ func questionFix(questions []health.Problem, given freeusage.Answers) string {
 
 // answersTo returns the given answers, and those that the questions need besides. An answer for all plans is left out
 // if one for a single plan may do, since it would hide every price that is forgotten later.
-func answersTo(questions []health.Problem, given freeusage.Answers) freeusage.Answers {
+func answersTo(questions []problem.Case, given freeusage.Answers) freeusage.Answers {
 	all := slices.Clone(given)
 	var forAllPlans []string
 	for _, q := range questions {

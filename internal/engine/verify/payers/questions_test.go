@@ -7,17 +7,17 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/freeusage"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // Whoever copies the line loses no earlier answer, and doesn't call every plan free if one plan may do.
 func TestQuestionsAboutSentAndUnsentUsageHaveOneAnswer(t *testing.T) {
-	ask := func(tenant, answer string) health.Problem {
-		return payers.Question(health.Subject{Tenant: tenant, Customer: "cus_1", Meter: "tokens"}, decimal.NewFromInt(5), answer)
+	ask := func(tenant, answer string) problem.Case {
+		return payers.Question(problem.Subject{Tenant: tenant, Customer: "cus_1", Meter: "tokens"}, decimal.NewFromInt(5), answer)
 	}
-	other := health.Problem{Code: "drift.hours"}
-	for want, problems := range map[string][]health.Problem{
+	other := problem.Case{Code: "drift.hours"}
+	for want, problems := range map[string][]problem.Case{
 		"[prod_old, no_subscription, prod_a]": {ask("", "no_subscription"), other, ask("t", "no_subscription"), ask("t", "prod_a")},
 		"[prod_old, prod_a]":                  {ask("", "no_price/tokens"), ask("", "prod_a"), other},
 		"[prod_old, no_price/tokens]":         {ask("", "no_price/tokens"), other},

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,16 +29,16 @@ SELECT DISTINCT ON (exporter) exporter, tenant_key, since, now(), count(*) OVER 
  ORDER BY exporter, since, tenant_key`
 
 // WithoutCustomer returns a warning for each of the lanes in which tenants are said to pay, but are free.
-func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]health.Problem, error) {
+func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]problem.Case, error) {
 	type longest struct {
 		Lane, Tenant string
 		Since, Now   time.Time
 		Tenants      int
 	}
 	found, err := fetch.Structs[longest](ctx, db, "read who pays", withoutCustomerSQL, lanes)
-	var all []health.Problem
+	var all []problem.Case
 	for _, l := range found {
-		p := health.New("payers.no_customer", health.Warn,
+		p := problem.New("payers.no_customer", problem.Warn,
 			"give the tenant its customer, and weir bills the usage since the subscription began; "+
 				"if it is meant to be free, set paying to false",
 			"tenant %q has had paying = true and no customer for %s, so its usage isn't billed",
@@ -47,7 +47,7 @@ func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]heal
 			p.Text += fmt.Sprintf("; %d tenants have been so for over a day, and this lists them: "+
 				"`SELECT tenant_key FROM weir.customers WHERE paying AND customer IS NULL`", l.Tenants)
 		}
-		p.Subject = health.Subject{Lane: l.Lane, Tenant: l.Tenant}
+		p.Subject = problem.Subject{Lane: l.Lane, Tenant: l.Tenant}
 		p.Since = &l.Since
 		all = append(all, p)
 	}

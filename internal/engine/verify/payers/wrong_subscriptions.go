@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/health"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
 )
@@ -26,14 +26,14 @@ const (
 
 // Doubled returns a problem for each of the first customers who have got a second subscription or price on one meter,
 // and one note for each kind that needs no answer. It leaves out what somebody has dismissed.
-func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.Problem, _ error) {
+func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []problem.Case, _ error) {
 	overlaps, err := s.OpenOverlaps(ctx, db)
 	doubled := slices.DeleteFunc(slices.Clone(overlaps), func(o periods.Overlap) bool { return !o.NeedsAnswer() })
 	for _, o := range doubled[:min(len(doubled), doubledNamed)] {
 		all = append(all, DoubledWarning(s.Lane, o))
 	}
 	if rest := len(doubled) - doubledNamed; rest > 0 {
-		p := health.New(DoubledCode, health.Bad, "settle the customers that are named, and the next ones will be",
+		p := problem.New(DoubledCode, problem.Bad, "settle the customers that are named, and the next ones will be",
 			"%d customers have two subscriptions or prices on one meter, and only %d are named", len(doubled), doubledNamed)
 		all = append(all, p.In(s.Lane))
 	}
@@ -52,11 +52,11 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []health.
 }
 
 // DoubledWarning describes an overlap. It fails weir doctor once there is usage that would be billed twice.
-func DoubledWarning(lane string, o periods.Overlap) health.Problem {
+func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 	dismiss := fmt.Sprintf("weir usage settle --why %s --customer %s --dismiss", TwoSubscriptions, sanitize.Argument(o.Customer))
-	subject := health.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
+	subject := problem.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
 	if o.OnePlan {
-		p := health.New(DoubledCode, health.Info,
+		p := problem.New(DoubledCode, problem.Info,
 			"if that is your plan, run `"+dismiss+" --all-customers` once, and weir accepts such invoices; otherwise remove one price",
 			"customer %s has two prices for %s in one subscription, and each bills all of the usage",
 			o.Customer, strings.Join(o.Meters, ", "))
@@ -68,9 +68,9 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 		p.Subject = subject
 		return p
 	}
-	level := health.Warn
+	level := problem.Warn
 	if slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return !d.None() }) {
-		level = health.Bad
+		level = problem.Bad
 	}
 	has := "the subscriptions " + strings.Join(o.Subscriptions, " and ")
 	if o.Contracts {
@@ -79,7 +79,7 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 	if len(o.Subscriptions) == 1 {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
-	p := health.New(DoubledCode, level,
+	p := problem.New(DoubledCode, level,
 		DoubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
 		"customer %s has %s for %s, so it would pay twice for the same usage%s",
 		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
@@ -90,15 +90,15 @@ func DoubledWarning(lane string, o periods.Overlap) health.Problem {
 }
 
 // spareNote describes an overlap with a subscription that is unpaid, or that runs out by itself.
-func spareNote(o periods.Overlap, dismiss string) health.Problem {
+func spareNote(o periods.Overlap, dismiss string) problem.Case {
 	meters := strings.Join(o.Meters, ", ")
 	if o.Spare.Why == periods.Unpaid {
-		return health.New(DoubledCode, health.Info,
+		return problem.New(DoubledCode, problem.Info,
 			"cancel the unpaid one, "+o.Spare.Subscription+", in Stripe without `invoice_now`, and don't finalize its drafts: "+
 				"if it is paid again, both bill the same usage",
 			"customer %s has an unpaid subscription for %s beside another, which gets all of the usage", o.Customer, meters)
 	}
-	return health.New(DoubledCode, health.Info,
+	return problem.New(DoubledCode, problem.Info,
 		"nothing, unless both are meant to bill that usage; then say so before it ends: `"+dismiss+"`",
 		"customer %s has a subscription for %s that is ending, %s, beside a newer one; once it has ended, only the newer one "+
 			"bills the usage since its start%s", o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
@@ -162,18 +162,18 @@ func doubledAmounts(o periods.Overlap) (text string) {
 
 // Replaced returns a problem for each meter that was replaced, while subscriptions have a price only on the old one. No
 // answer about free usage ends it: such a price was meant to bill.
-func Replaced(s periods.State) (all []health.Problem) {
+func Replaced(s periods.State) (all []problem.Case) {
 	for _, r := range s.Replaced {
 		whom := "customer " + r.First[0] + " has"
 		if r.Customers > 1 {
 			whom = fmt.Sprintf("%d customers, such as %s, have", r.Customers, strings.Join(r.First, ", "))
 		}
-		p := health.New("payers.meter_replaced", health.Bad,
+		p := problem.New("payers.meter_replaced", problem.Bad,
 			"create a price on the meter "+r.NewID+", add it to each of these subscriptions, and remove the old price only "+
 				"after the period's invoice; weir then names what that invoice lacks, and `weir invoices carry` bills it on the next",
 			"the meter of %s was deactivated and created again, but %s a price only on the old one, which bills no new usage",
 			r.Meter, whom)
-		p.Subject = health.Subject{Lane: s.Lane, Meter: r.Meter}
+		p.Subject = problem.Subject{Lane: s.Lane, Meter: r.Meter}
 		if r.Customers == 1 {
 			p.Customer = r.First[0]
 		}

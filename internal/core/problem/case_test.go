@@ -1,4 +1,4 @@
-package health
+package problem
 
 import (
 	"encoding/json"
@@ -7,7 +7,7 @@ import (
 
 // An upgrade finds the problems that an earlier release has stored.
 func TestJSONOfEarlierReleases(t *testing.T) {
-	var theirs Problem
+	var theirs Case
 	err := json.Unmarshal([]byte(`{"kind": "usage", "level": "bad", "text": "wrong", "fix": "mend it"}`), &theirs)
 	if err != nil || theirs != New("usage", Bad, "mend it", "wrong") {
 		t.Errorf("got %+v, %v", theirs, err)
@@ -15,7 +15,7 @@ func TestJSONOfEarlierReleases(t *testing.T) {
 }
 
 func TestJSON(t *testing.T) {
-	text, err := json.Marshal(Problem{Code: "subscription.held", Level: Warn, Unbilled: true, Text: "held", Cause: "why", Fix: "how"})
+	text, err := json.Marshal(Case{Code: "subscription.held", Level: Warn, Unbilled: true, Text: "held", Cause: "why", Fix: "how"})
 	const want = `{"code":"subscription.held","level":"warn","unbilled":true,"text":"held","cause":"why","fix":"how","fails_doctor":true}`
 	if err != nil || string(text) != want {
 		t.Errorf("got %s, %v", text, err)

@@ -1,10 +1,10 @@
-// Package health has the one description of something that is wrong.
+// Package problem has the catalogue of what can be wrong, and the one description of a case of it.
 //
-// Checks, jobs and relays return Problems. The overview of package admin gathers them, and weir status, weir doctor, the
+// Checks, jobs and relays return Cases. The overview of package admin gathers them, and weir status, weir doctor, the
 // console, the relay's log and the metric weir_problems all show that list. So a new check only has to return one.
 //
-// Problems are stored as JSON in weir.audits and weir.reports, where an upgrade finds those of an earlier release.
-package health
+// Cases are stored as JSON in weir.audits and weir.reports, where an upgrade finds those of an earlier release.
+package problem
 
 import (
 	"encoding/json"
@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
@@ -27,9 +26,9 @@ const (
 	Bad    Level = "bad"  // it is wrong, or gets worse
 )
 
-// Problem is something that is wrong. Its texts are for people, with names and commands in back quotes.
-type Problem struct {
-	// Code is a kind, a dot and a case, as in usage.silent. Programs rely on it, so it never changes.
+// Case is something that is wrong. Its texts are for people, with names and commands in back quotes.
+type Case struct {
+	// Code is that of its Kind.
 	Code  string `json:"code"`
 	Level Level  `json:"level"`
 	// Broken reports that a bill is or will be wrong, or that items can't be sent.
@@ -66,32 +65,19 @@ type Subject struct {
 }
 
 // New returns a problem, which is Broken if its level is Bad.
-func New(code string, level Level, fix, format string, args ...any) Problem {
+func New(code string, level Level, fix, format string, args ...any) Case {
 	text := sanitize.Line(fmt.Sprintf(format, args...))
-	return Problem{Code: code, Level: level, Broken: level == Bad, Text: text, Fix: sanitize.Line(fix)}
-}
-
-// Unchecked is the problem that something can't be read. A role need not have the right to read everything.
-func Unchecked(what string, err error) Problem {
-	const format = "%s can't be checked: %s"
-	if pgerr.Missing(err) {
-		return New("unchecked.denied", Warn, "run weir migrate roles, or see docs/operate/roles.md", format, what, pgerr.Text(err))
-	}
-	fix := pgerr.Fix(err)
-	if fix == "" {
-		fix = "try again, and look up this error in Postgres's log if it stays"
-	}
-	return New("unchecked.failed", Bad, fix, format, what, pgerr.Text(err))
+	return Case{Code: code, Level: level, Broken: level == Bad, Text: text, Fix: sanitize.Line(fix)}
 }
 
 // In returns the problem as one of a lane.
-func (p Problem) In(lane string) Problem {
+func (p Case) In(lane string) Case {
 	p.Lane = lane
 	return p
 }
 
 // Whose returns the amount and the tenant, to end a sentence such as "That is".
-func (p Problem) Whose() string {
+func (p Case) Whose() string {
 	words := "for tenant `" + p.Tenant + "`"
 	if p.Amount != "" && p.Meter != "" {
 		words = p.Amount + " `" + p.Meter + "` " + words
@@ -99,20 +85,20 @@ func (p Problem) Whose() string {
 	return sanitize.Line(words)
 }
 
-// Kind returns the first part of the code.
-func (p Problem) Kind() string {
+// Family returns the first part of the code.
+func (p Case) Family() string {
 	kind, _, _ := strings.Cut(p.Code, ".")
 	return kind
 }
 
-// Case returns the second part of the code.
-func (p Problem) Case() string { return strings.TrimPrefix(p.Code, p.Kind()+".") }
+// Name returns the second part of the code.
+func (p Case) Name() string { return strings.TrimPrefix(p.Code, p.Family()+".") }
 
 // Fails reports whether the problem fails weir doctor.
-func (p Problem) Fails() bool { return p.Broken || p.Unbilled }
+func (p Case) Fails() bool { return p.Broken || p.Unbilled }
 
 // Verdict returns the problem's level in weir doctor and in weir_problems: fail, warn, note or ok.
-func (p Problem) Verdict() string {
+func (p Case) Verdict() string {
 	switch {
 	case p.Fails():
 		return "fail"
@@ -125,35 +111,35 @@ func (p Problem) Verdict() string {
 }
 
 // More returns the cause and the fix in one line.
-func (p Problem) More() string {
+func (p Case) More() string {
 	if p.Cause == "" {
 		return p.Fix
 	}
 	return p.Cause + " → " + p.Fix
 }
 
-// fields is a Problem without its methods.
-type fields Problem
+// fields is a Case without its methods.
+type fields Case
 
-// encoded is a Problem in JSON.
+// encoded is a Case in JSON.
 type encoded struct {
 	fields
 	Fails bool `json:"fails_doctor"`
 }
 
 // MarshalJSON implements json.Marshaler.
-func (p Problem) MarshalJSON() ([]byte, error) {
+func (p Case) MarshalJSON() ([]byte, error) {
 	return json.Marshal(encoded{fields: fields(p), Fails: p.Fails()})
 }
 
 // UnmarshalJSON implements json.Unmarshaler. What an earlier release has stored may have only a kind and a level.
-func (p *Problem) UnmarshalJSON(text []byte) error {
+func (p *Case) UnmarshalJSON(text []byte) error {
 	var e struct {
 		encoded
 		Kind string `json:"kind"`
 	}
 	err := json.Unmarshal(text, &e)
-	*p = Problem(e.fields)
+	*p = Case(e.fields)
 	p.Broken = e.Fails
 	if p.Code == "" {
 		p.Code = e.Kind

@@ -1,0 +1,102 @@
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/sanitize"
+)
+
+// Severity says whom a case needs, and when. It sets the headline of weir status, the exit code of weir doctor, and the
+// alert.
+type Severity string
+
+// The severities, from the mildest.
+const (
+	Note    Severity = "note"    // nobody: it ends by itself, or is only worth knowing
+	Warning Severity = "warning" // whoever looks: it raises no alert, and weir doctor passes
+	Ticket  Severity = "ticket"  // somebody, in working hours
+	Page    Severity = "page"    // somebody, now
+)
+
+// Kind is an entry of the catalogue. The engine that meets it declares it, in its file problems.go.
+type Kind struct {
+	// Code is a family, a dot and a name, as in usage.silent. Programs rely on it, so it never changes.
+	Code string
+	// Severity is the usual one. A case that may yet end by itself is milder, and one that stalls a lane pages.
+	Severity Severity
+	// Money reports that usage is owed, and isn't billed until somebody acts.
+	Money bool
+	// Title says in a few words what is wrong, and Cause in one sentence how that comes about.
+	Title, Cause string
+}
+
+var catalogue = map[string]*Kind{}
+
+// Declare adds a kind to the catalogue. Call it only for a package's variables.
+func Declare(k Kind) *Kind {
+	if catalogue[k.Code] != nil {
+		panic("the problem " + k.Code + " is declared twice")
+	}
+	catalogue[k.Code] = &k
+	return &k
+}
+
+// Catalogue returns the kinds of all packages in the program, by their codes.
+func Catalogue() []*Kind {
+	return slices.SortedFunc(maps.Values(catalogue), func(a, b *Kind) int { return cmp.Compare(a.Code, b.Code) })
+}
+
+// Named returns a member of a family whose names weir can't list, since a destination or a check chooses them. Such a
+// family is declared with the name *.
+func (k *Kind) Named(name string) *Kind {
+	member := *k
+	member.Code = strings.TrimSuffix(k.Code, "*") + name
+	return &member
+}
+
+// New returns a case of the kind. fix says what to do.
+func (k *Kind) New(fix, format string, args ...any) Case {
+	c := Case{Code: k.Code, Unbilled: k.Money, Text: sanitize.Line(fmt.Sprintf(format, args...)), Fix: sanitize.Line(fix)}
+	return c.As(k.Severity)
+}
+
+// Is reports whether a case is of one of the kinds.
+func (c Case) Is(kinds ...*Kind) bool {
+	return slices.ContainsFunc(kinds, func(k *Kind) bool {
+		family, all := strings.CutSuffix(k.Code, ".*")
+		return k.Code == c.Code || all && family == c.Family()
+	})
+}
+
+// As returns the case with another severity than its kind's.
+func (c Case) As(s Severity) Case {
+	c.Urgent = s == Page
+	c.Broken = s == Page || s == Ticket && !c.Unbilled
+	switch {
+	case c.Broken:
+		c.Level = Bad
+	case s == Note:
+		c.Level = Info
+	default:
+		c.Level = Warn
+	}
+	c.Unbilled = c.Unbilled && (s == Page || s == Ticket)
+	return c
+}
+
+// Severity returns whom the case needs.
+func (c Case) Severity() Severity {
+	switch {
+	case c.Urgent:
+		return Page
+	case c.Fails():
+		return Ticket
+	case c.Level == Warn || c.Level == Bad:
+		return Warning
+	}
+	return Note
+}
