@@ -191,13 +191,16 @@ fuzz: need-tests ## Run each fuzz target for FUZZTIME
 		done; \
 	done; exit $$code
 
-bench: build need-tests ## Measure weir and references in the same run (weir bench has more)
-	bin/weir bench latency
-	bin/weir bench drain
-	bin/weir bench idle
+bin/bench: build
+	$(COMPILE) -o $@ ./internal/lab/bench/cmd
 
-cost: build need-tests ## Print what an item costs each process, and fail if it takes far more WAL or pages than recorded
-	bin/weir bench cost --baseline .ci/cost.json --check
+bench: bin/bench need-tests ## Measure weir and references in the same run (bin/bench has more)
+	bin/bench latency
+	bin/bench drain
+	bin/bench idle
+
+cost: bin/bench need-tests ## Print what an item costs each process, and fail if it takes far more WAL or pages than recorded
+	bin/bench cost --baseline .ci/cost.json --check
 
 gobench: need-tests ## Run the Go benchmarks, each for BENCHTIME
 	$(GO) test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -vet=off -p 1 $(TESTFLAGS) \

@@ -9,10 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/lab/bench"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	simulation "github.com/weir-relay/weir/internal/lab/torture/stage"
+	measured "github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
@@ -78,7 +82,7 @@ func TestBench(t *testing.T) {
 func TestIdleRelayReadsNoMoreAfterYears(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	var found bench.Years
+	var found measured.Years
 	measure(t, "years --quick --unconfirmed --items "+effort.Pick("8000", "20000")).json(&found)
 	if found.Worst > 2 {
 		t.Errorf("with ten times the history, a run reads %.2f times the pages:\n%+v", found.Worst, found.Sizes)
@@ -131,17 +135,30 @@ func TestBenchRefuses(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, "INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'r', 'test', '1', '{}')")
-	r := c.run("bench", "idle", "--database-url", db.URL())
-	r.wants(exitFailed, "it needs a private cluster")
-	r = c.run("bench", "drain", "--database-url", db.URL())
+	labBench(t, "idle", "--database-url", db.URL()).wants(exitFailed, "it needs a private cluster")
+	r := c.run("bench", "memory", "--database-url", db.URL())
 	if r.code != exitFailed || !strings.Contains(r.stderr, "--force") && !strings.Contains(r.stderr, "track_commit_timestamp") {
 		t.Errorf("exit code %d, want %d and a hint:\n%s", r.code, exitFailed, r.stderr)
 	}
 }
 
-// measure runs weir bench, which must succeed.
+// labBench runs the developers' benchmarks.
+func labBench(t *testing.T, args ...string) *result {
+	t.Helper()
+	var stdout, stderr strings.Builder
+	root := func(a *kit.App) *cobra.Command { return a.Root(bench.Command()) }
+	code := kit.New(nil, &stdout, &stderr, nil).Execute(t.Context(), root, append(args, "--program", plain(t)))
+	return &result{t: t, args: args, code: code, stdout: stdout.String(), stderr: stderr.String()}
+}
+
+// measure runs a benchmark, which must succeed.
 func measure(t *testing.T, line string) *result {
 	t.Helper()
+	if name, _, _ := strings.Cut(line, " "); !slices.Contains([]string{"soak", "memory", "years"}, name) {
+		r := labBench(t, strings.Fields(line+" --json")...)
+		r.wants(exitOK)
+		return r
+	}
 	args := strings.Fields("bench --json " + line)
 	command := exec.CommandContext(t.Context(), plain(t), args...)
 	var stderr strings.Builder

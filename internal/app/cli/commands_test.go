@@ -45,7 +45,7 @@ var uses = map[string]use{
 	"weir doctor":                             {says: "schema"},
 	"weir enqueue":                            {given: piped, says: "1 enqueued"},
 	"weir enqueue --errors":                   {given: refused, found: true, says: "1 invalid"},
-	"weir bench":                              {says: "latency"},
+	"weir bench":                              {says: "soak"},
 	"weir demo":                               {says: "billed"},
 	"weir enqueue FILE --dry-run":             {says: "1 valid"},
 	"weir enqueue usage.ndjson":               {says: "1 enqueued"},
@@ -195,8 +195,8 @@ func TestDocumentedCommands(t *testing.T) {
 		for _, m := range documented.FindAllStringSubmatch(string(text), -1) {
 			found[strings.TrimPrefix(strings.Join(strings.Fields(m[1]), " "), "bin/")] = true
 		}
-		for _, m := range regexp.MustCompile(`(?m)^bin/(weir bench .*)$`).FindAllStringSubmatch(string(text), -1) {
-			found[m[1]] = true
+		for _, m := range regexp.MustCompile("bin/bench ([^`#\n]+)").FindAllStringSubmatch(string(text), -1) {
+			labBench(t, append(strings.Fields(m[1]), "--help")...).wants(exitOK)
 		}
 	}
 	for line := range found {

@@ -13,7 +13,7 @@ func TestOldFlagsAreRefused(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, "WEIR_STRIPE_URL=http://127.0.0.1:1")
 	for _, line := range []string{
-		"bench --settled", "bench drain --settled", "bench idle --for", "bench memory --hold", "bench soak --for",
+		"bench --settled", "bench memory --hold", "bench soak --for",
 		"bench soak --together", "doctor --no-stripe", "gc --accepted", "gc --span", "list --abandoned", "list --oldest",
 		"reconcile --reads", "recover --apply", "sandbox --uniqueness", "status --exact",
 	} {

@@ -160,7 +160,7 @@ var bans = []ban{
 		why:      "only a destination's exporter knows its client library",
 	},
 	{
-		packages: "./... !./outbox/gormoutbox !./internal/app/...",
+		packages: "./... !./outbox/gormoutbox !./internal/app/... !./internal/lab/bench/cmd",
 		imports:  "gorm.io/... github.com/spf13/cobra go.opentelemetry.io/otel/sdk/...",
 		why:      "a program that imports weir's packages chooses its own ORM, command line and tracer",
 	},

@@ -15,6 +15,7 @@ var knowProviders = []string{
 	"internal/app/lanes",
 	"internal/core/provider",
 	"internal/lab",
+	"internal/trial",
 	"internal/app/config/providers.go", // it stands below package lanes, and describes the types' settings
 	"outbox/validate.go",               // a producer has no settings, and knows only the default lane's name
 }

@@ -43,14 +43,12 @@ var connects = []string{"Connect", "ConnectConfig", "ConnectWithOptions", "New",
 
 // starting lists the packages that may start goroutines by themselves.
 var starting = map[string]string{
-	"internal/base/crash":        "the other packages start goroutines through this one, which logs panics",
-	"exporter/stripe/sandbox":    "it shares nothing with weir",
-	"internal/lab/process":       "it runs a relay, and isn't one",
-	"internal/lab/postgres":      "the same, for a server",
-	"internal/lab/demo":          "the same, for a person who watches",
-	"internal/lab/bench":         "the same, for figures",
-	"internal/lab/torture/stage": "weir bench takes only its clock and its calls of the sandbox",
-	"internal/lab/floor":         "it shares nothing with a relay",
+	"internal/base/crash":     "the other packages start goroutines through this one, which logs panics",
+	"exporter/stripe/sandbox": "it shares nothing with weir",
+	"internal/lab/process":    "it runs a relay, and isn't one",
+	"internal/lab/postgres":   "the same, for a server",
+	"internal/lab/demo":       "the same, for a person who watches",
+	"internal/trial/measure":  "the same, for figures",
 }
 
 // A panic in any goroutine of a running relay is logged.

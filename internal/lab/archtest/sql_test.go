@@ -64,6 +64,7 @@ var owners = []struct {
 	{"examples/saas", "", "it is an application"},
 	{"migrations", "", "it creates the tables"},
 	{"internal/lab", "", "it checks weir from outside, and shares no statement with it"},
+	{"internal/trial", "", "it fills and measures a database of its own from outside"},
 	{"outbox", "outbox", "it enqueues, and imports nothing of weir's"},
 	{"inbox", "inbox", "it records handled messages, and imports nothing of weir's"},
 	{"usage", "", "it records what happens, and imports nothing of weir's"},

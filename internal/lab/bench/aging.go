@@ -15,11 +15,12 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // AgingOptions are the options of MeasureAging.
 type AgingOptions struct {
-	Options
+	measure.Options
 	Customers []int // in each run
 	Daily     int   // events that an average customer makes in a day
 }
@@ -77,7 +78,7 @@ func (a *ager) live(ctx context.Context) error {
 	for step := range agingSteps {
 		from := agingStart.Add(time.Duration(step) * agingStep)
 		if step%9 == 0 {
-			a.step(fmt.Sprintf("%d customers: %s", a.payers, from.Format("January 2")))
+			a.Step(fmt.Sprintf("%d customers: %s", a.payers, from.Format("January 2")))
 		}
 		if err := a.pass(ctx, from); err != nil {
 			return fmt.Errorf("on %s: %w", from.Format(time.DateOnly), err)
@@ -110,9 +111,9 @@ CREATE TRIGGER own_request BEFORE UPDATE ON weir.deliveries FOR EACH ROW
 // begin subscribes the customers. The settings are the defaults, except that each step's backlog takes the stream at once.
 func (a *ager) begin(ctx context.Context) (err error) {
 	settings := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q, stream: true}}}\n",
-		a.url, stage.Key, a.api.URL)
+		a.URL, stage.Key, a.api.URL)
 	meter := url.Values{"display_name": {"tokens"}, "event_name": {"tokens"}, "default_aggregation[formula]": {"sum"}}
-	err = errors.Join(os.WriteFile(a.path("weir.yaml"), settings, 0o600), stage.Execute(ctx, a.url, ownRequestsSQL),
+	err = errors.Join(os.WriteFile(a.Path("weir.yaml"), settings, 0o600), stage.Execute(ctx, a.URL, ownRequestsSQL),
 		a.stripe.Call(http.MethodPost, "/v1/billing/meters", meter, &struct{}{}))
 	if err != nil {
 		return err
@@ -163,10 +164,10 @@ func (a *ager) pass(ctx context.Context, from time.Time) error {
 func (a *ager) logged(ctx context.Context, bytes *float64, do func() error) error {
 	const positionSQL = `SELECT (pg_current_wal_insert_lsn() - '0/0')::float8`
 	var before, after float64
-	if err := errors.Join(a.exec(ctx, `CHECKPOINT`), a.pool.QueryRow(ctx, positionSQL).Scan(&before)); err != nil {
+	if err := errors.Join(a.exec(ctx, `CHECKPOINT`), a.Pool.QueryRow(ctx, positionSQL).Scan(&before)); err != nil {
 		return err
 	}
-	err := errors.Join(do(), a.pool.QueryRow(ctx, positionSQL).Scan(&after))
+	err := errors.Join(do(), a.Pool.QueryRow(ctx, positionSQL).Scan(&after))
 	*bytes += after - before
 	return err
 }
@@ -178,7 +179,7 @@ func (a *ager) runAt(ctx context.Context, at time.Time) error {
 		return err
 	}
 	relay, err := process.Start(process.Options{
-		Program: a.options.Program, Config: a.path("weir.yaml"), Home: a.dir, Log: a.options.Log, Args: []string{"--once"},
+		Program: a.Options.Program, Config: a.Path("weir.yaml"), Home: a.Dir, Log: a.Options.Log, Args: []string{"--once"},
 	})
 	if err != nil {
 		return err
@@ -205,7 +206,7 @@ func (a *ager) runAt(ctx context.Context, at time.Time) error {
 
 func (a *ager) serverCPU(ctx context.Context) (time.Duration, error) {
 	var pid int
-	if err := a.pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&pid); err != nil {
+	if err := a.Pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&pid); err != nil {
 		return 0, err
 	}
 	return process.FamilyCPU(pid)
@@ -218,7 +219,7 @@ SELECT jsonb_object_agg(relname, pg_total_relation_size(oid))
 
 // tableBytes returns how much each of weir's tables has grown, with its indexes and TOAST.
 func (a *ager) tableBytes(ctx context.Context) (grown map[string]float64, err error) {
-	err = a.pool.QueryRow(ctx, tableBytesSQL).Scan(&grown)
+	err = a.Pool.QueryRow(ctx, tableBytesSQL).Scan(&grown)
 	for table := range grown {
 		grown[table] = max(0, grown[table]-a.empty[table])
 	}
@@ -239,7 +240,7 @@ SELECT (SELECT coalesce(sum(items), 0) FROM weir.packs),
 // readAged reads what the 40 days have left.
 func (a *ager) readAged(ctx context.Context) error {
 	s := a.size
-	err := a.pool.QueryRow(ctx, a.sized(agedSQL)).
+	err := a.Pool.QueryRow(ctx, a.sized(agedSQL)).
 		Scan(&s.Packed, &s.Overdue, &s.EqualLines, &s.Drifts, &s.Used, &s.Unconfirmed, &s.WAL.Packing)
 	if err != nil {
 		return err
@@ -280,9 +281,9 @@ func (a *ager) probeIndexes(ctx context.Context) error {
 	var before, after map[string][]byte
 	hourly := max(1, a.perDay/24)
 	err := errors.Join(
-		a.exec(ctx, `CHECKPOINT`), a.pool.QueryRow(ctx, indexesSQL).Scan(&before),
+		a.exec(ctx, `CHECKPOINT`), a.Pool.QueryRow(ctx, indexesSQL).Scan(&before),
 		a.clock.Jump(a.clock.Now().Add(time.Hour)), a.exec(ctx, eventsSQL, hourly),
-		a.exec(ctx, `CHECKPOINT`), a.pool.QueryRow(ctx, indexesSQL).Scan(&after))
+		a.exec(ctx, `CHECKPOINT`), a.Pool.QueryRow(ctx, indexesSQL).Scan(&after))
 	if err != nil {
 		return err
 	}
@@ -326,16 +327,16 @@ SELECT 'VACUUM FULL ' || string_agg(oid::regclass::text, ', ')
 
 // outliveKeep has the last items packed and invoiced, and all removed.
 func (a *ager) outliveKeep(ctx context.Context) (err error) {
-	a.step(fmt.Sprintf("%d customers: a year later", a.payers))
+	a.Step(fmt.Sprintf("%d customers: a year later", a.payers))
 	now := a.clock.Now()
 	for _, days := range []int{0, 4, 21, 22, 430, 432} {
-		if err := errors.Join(a.exec(ctx, dailyDue), a.runAt(ctx, now.AddDate(0, 0, days))); err != nil {
+		if err := errors.Join(a.exec(ctx, measure.DailyDue), a.runAt(ctx, now.AddDate(0, 0, days))); err != nil {
 			return err
 		}
 	}
 	var compact string
-	err = errors.Join(a.pool.QueryRow(ctx, compactSQL).Scan(&compact),
-		a.pool.QueryRow(ctx, `SELECT count(*) FROM weir.items`).Scan(&a.size.Unremoved))
+	err = errors.Join(a.Pool.QueryRow(ctx, compactSQL).Scan(&compact),
+		a.Pool.QueryRow(ctx, `SELECT count(*) FROM weir.items`).Scan(&a.size.Unremoved))
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Aging is the result of MeasureAging.
@@ -83,21 +84,21 @@ func (a *Aging) Rows() (rows [][]string) {
 	figure := func(name string, most float64, of func(*AgingSize) float64) {
 		var verdict []string
 		if most > 0 {
-			verdict = append(verdict, goal("≤", most, of(last) <= most))
+			verdict = append(verdict, measure.GoalWords("≤", most, of(last) <= most))
 		}
 		add(name, func(s *AgingSize) string { return fmt.Sprintf("%.0f", of(s)) }, verdict...)
 	}
 	disk := func(name string, most float64, of func(*AgingSize) (tables map[string]float64, items int)) {
 		figure(name, most, func(s *AgingSize) float64 {
 			tables, items := of(s)
-			return ratio(sumOf(tables), float64(items))
+			return measure.Ratio(sumOf(tables), float64(items))
 		})
 		all, items := of(last)
 		for table, bytes := range sorted.Map(all) {
 			if bytes >= float64(items) {
 				figure("  "+table, 0, func(s *AgingSize) float64 {
 					tables, items := of(s)
-					return ratio(tables[table], float64(items))
+					return measure.Ratio(tables[table], float64(items))
 				})
 			}
 		}
@@ -112,7 +113,7 @@ func (a *Aging) Rows() (rows [][]string) {
 	figure("bytes of all younger items, over a day's items", 0, func(s *AgingSize) float64 { return s.YoungBytes })
 	add("indexes that an insert writes at random", func(s *AgingSize) string {
 		return fmt.Sprint(len(s.RandomIndexes))
-	}, goal("≤", 1, len(last.RandomIndexes) <= 1), strings.Join(slices.Sorted(slices.Values(last.RandomIndexes)), " "))
+	}, measure.GoalWords("≤", 1, len(last.RandomIndexes) <= 1), strings.Join(slices.Sorted(slices.Values(last.RandomIndexes)), " "))
 	wal("WAL for an item", func(w AgingWAL) float64 { return w.Relay + w.Vacuum + w.Images })
 	wal("  enqueueing, sending and confirming", func(w AgingWAL) float64 { return w.Relay - w.Packing })
 	wal("  images of random index pages, by calculation", func(w AgingWAL) float64 { return w.Images })

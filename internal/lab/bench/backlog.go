@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // CatchUp is how fast a relay counts a backlog, in rows a second.
@@ -18,14 +20,14 @@ type CatchUp struct {
 
 // catchUpUsage inserts a backlog, and starts a relay on it.
 func (r *usageRig) catchUpUsage(ctx context.Context, rows int) (c CatchUp, err error) {
-	r.step(fmt.Sprintf("inserting %d rows that nobody counts", rows))
+	r.Step(fmt.Sprintf("inserting %d rows that nobody counts", rows))
 	c.Rows = rows
 	if err := r.addBacklog(ctx, rows); err != nil {
 		return c, err
 	}
 	var bare []float64
 	group := func() error {
-		r.step("adding them up with a bare GROUP BY")
+		r.Step("adding them up with a bare GROUP BY")
 		rate, err := r.groupBy(ctx, "true")
 		bare = append(bare, rate)
 		return err
@@ -33,7 +35,7 @@ func (r *usageRig) catchUpUsage(ctx context.Context, rows int) (c CatchUp, err e
 	if err := group(); err != nil {
 		return c, err
 	}
-	r.step("starting a relay with this backlog")
+	r.Step("starting a relay with this backlog")
 	if c.Weir, err = r.countBacklog(ctx, rows); err != nil {
 		return c, err
 	}
@@ -41,13 +43,13 @@ func (r *usageRig) catchUpUsage(ctx context.Context, rows int) (c CatchUp, err e
 		return c, err
 	}
 	c.GroupBy = median(bare)
-	c.Ratio = ratio(c.Weir, c.GroupBy)
+	c.Ratio = measure.Ratio(c.Weir, c.GroupBy)
 	return c, nil
 }
 
 // addBacklog commits a hundred rows at a time.
 func (r *usageRig) addBacklog(ctx context.Context, rows int) error {
-	conn, err := r.connect(ctx, map[string]string{"synchronous_commit": "off"})
+	conn, err := r.Connect(ctx, map[string]string{"synchronous_commit": "off"})
 	if err != nil {
 		return err
 	}
@@ -74,7 +76,7 @@ END $$`, rows-1, customers))
 
 // groupBy returns how many rows a second one process adds up, of those that meet a condition.
 func (r *usageRig) groupBy(ctx context.Context, condition string) (float64, error) {
-	conn, err := r.connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "work_mem": "64MB"})
+	conn, err := r.Connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "work_mem": "64MB"})
 	if err != nil {
 		return 0, err
 	}
@@ -96,10 +98,10 @@ SELECT sum(n)::float8, sum(total) -- the planner drops a sum that nobody reads
 // countBacklog returns how many rows a second a relay counts, from the beginning of its first cut to the commit of its
 // last one. A relay writes its meters right before the first cut, if weir.meters differs.
 func (r *usageRig) countBacklog(ctx context.Context, rows int) (rate float64, err error) {
-	if _, err := r.pool.Exec(ctx, `UPDATE weir.meters SET max_series = 1 WHERE meter = 'requests'`); err != nil {
+	if _, err := r.Pool.Exec(ctx, `UPDATE weir.meters SET max_series = 1 WHERE meter = 'requests'`); err != nil {
 		return 0, fmt.Errorf("change the meter: %w", err)
 	}
-	relay, err := r.launch(ctx, usageRelay)
+	relay, err := r.Launch(ctx, usageRelay)
 	if err != nil {
 		return 0, err
 	}
@@ -108,12 +110,12 @@ func (r *usageRig) countBacklog(ctx context.Context, rows int) (rate float64, er
 		return 0, err
 	}
 	var seconds float64
-	err = r.pool.QueryRow(ctx, `
+	err = r.Pool.QueryRow(ctx, `
 SELECT extract(epoch FROM pg_xact_commit_timestamp(c.xmin) - pg_xact_commit_timestamp(m.xmin))::float8
   FROM weir.cursors c, weir.meters m
  WHERE c.source = 'usage' AND m.meter = 'requests'`).Scan(&seconds)
 	if err != nil {
 		return 0, fmt.Errorf("read how long the backlog took: %w", err)
 	}
-	return ratio(float64(rows), seconds), nil
+	return measure.Ratio(float64(rows), seconds), nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	prototype "github.com/weir-relay/weir/internal/lab/floor"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Behind is how long an item waits that commits just after a bulk of other customers. All figures are medians of the
@@ -29,18 +30,18 @@ func (m *heating) behind(ctx context.Context) (all []Behind, err error) {
 		var inserts, waits, ratios, streams []float64
 		for round := range m.options.Rounds {
 			name := fmt.Sprintf("behind_%d_%d", hot, round)
-			m.step(fmt.Sprintf("turn %d: one item behind a bulk of %d customers", round, hot))
+			m.Step(fmt.Sprintf("turn %d: one item behind a bulk of %d customers", round, hot))
 			insert, waited, err := m.behindInRelay(ctx, name, hot)
 			if err != nil {
 				return nil, err
 			}
-			inserts, waits, ratios = append(inserts, ms(insert)), append(waits, ms(waited)), append(ratios, ratio(ms(waited), ms(insert)))
+			inserts, waits, ratios = append(inserts, measure.Milliseconds(insert)), append(waits, measure.Milliseconds(waited)), append(ratios, measure.Ratio(measure.Milliseconds(waited), measure.Milliseconds(insert)))
 			if insert, waited, err = m.behindInStream(ctx, name+"_bare", hot); err != nil {
 				return nil, err
 			}
-			streams = append(streams, ratio(ms(waited), ms(insert)))
+			streams = append(streams, measure.Ratio(measure.Milliseconds(waited), measure.Milliseconds(insert)))
 			// Or the next relay would read these bulks first.
-			if err := m.dropSlot(ctx); err != nil {
+			if err := m.DropSlot(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -56,16 +57,16 @@ func (m *heating) bulkAndOne(ctx context.Context, lane string, hot int) (insert 
 		return 0, err
 	}
 	insert = time.Since(began)
-	return insert, m.enqueue(ctx, lane, lane, 1)
+	return insert, m.Enqueue(ctx, lane, lane, 1)
 }
 
 func (m *heating) behindInRelay(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
-	p, err := serve(burstLatency)
+	p, err := measure.Serve(burstLatency)
 	if err != nil {
 		return 0, 0, err
 	}
-	defer p.close()
-	relay, err := m.start(ctx, relay{name: lane, lane: stripeLane(p.address, 64)})
+	defer p.Close()
+	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(p.Address, 64)})
 	if err != nil {
 		return 0, 0, err
 	}
@@ -81,10 +82,10 @@ func (m *heating) behindInRelay(ctx context.Context, lane string, hot int) (inse
 }
 
 // waitOfLast returns the time from the commit of a lane's newest item to its request.
-func (r *rig) waitOfLast(ctx context.Context, p *provider, lane string) (waited time.Duration, err error) {
+func (r *rig) waitOfLast(ctx context.Context, p *measure.Provider, lane string) (waited time.Duration, err error) {
 	var identifier string
 	var commit time.Time
-	err = r.pool.QueryRow(ctx, `
+	err = r.Pool.QueryRow(ctx, `
 SELECT 'weir_' || encode(identity, 'hex'), pg_xact_commit_timestamp(xmin)
   FROM weir.outbox
  WHERE exporter = $1
@@ -103,7 +104,7 @@ SELECT 'weir_' || encode(identity, 'hex'), pg_xact_commit_timestamp(xmin)
 
 // behindInStream only waits for the second commit in the stream.
 func (m *heating) behindInStream(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
-	waited, err = prototype.AwaitCommits(ctx, m.url, "weir", 2, func() (err error) {
+	waited, err = prototype.AwaitCommits(ctx, m.URL, "weir", 2, func() (err error) {
 		insert, err = m.bulkAndOne(ctx, lane, hot)
 		return err
 	})

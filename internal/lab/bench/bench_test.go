@@ -6,28 +6,16 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
-func TestHistogram(t *testing.T) {
-	h := newHistogram()
-	for i := 1; i <= 1000; i++ {
-		h.add(time.Duration(i) * time.Millisecond)
-	}
-	h.add(-time.Second) // a clock that was set back
-	h.add(time.Hour)
-	d := h.summary()
-	near := func(got, want float64) bool { return got > want*0.998 && got < want*1.002 }
-	if d.Count != 1002 || !near(d.P50, 500) || !near(d.P99, 991) || !near(d.Max, 600_000) {
-		t.Errorf("got %+v", d)
-	}
-}
-
 func TestSlowest(t *testing.T) {
-	var all []arrival
+	var all []measure.Arrival
 	for i := range 200 {
-		all = append(all, arrival{claimed: time.Millisecond, arrived: time.Duration(2+i%100) * time.Millisecond})
+		all = append(all, measure.Arrival{Claimed: time.Millisecond, Arrived: time.Duration(2+i%100) * time.Millisecond})
 	}
-	all[0] = arrival{claimed: 200 * time.Millisecond, arrived: 203 * time.Millisecond}
+	all[0] = measure.Arrival{Claimed: 200 * time.Millisecond, Arrived: 203 * time.Millisecond}
 	if got, want := slowestOf(all), (Slowest{Claimed: 100.5, Arrived: 51.5}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -6,17 +6,18 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Beside is how long items take from their commit to the provider while producers insert raw usage at one rate.
 type Beside struct {
-	Offered float64      `json:"offered_rate"` // rows a second
-	Rate    float64      `json:"usage_rate"`   // what producers have reached of it
-	Alone   Distribution `json:"alone"`        // without usage
+	Offered float64              `json:"offered_rate"` // rows a second
+	Rate    float64              `json:"usage_rate"`   // what producers have reached of it
+	Alone   measure.Distribution `json:"alone"`        // without usage
 	// Ignored is with the same rows in a table that has no log, and that nobody counts: what the producers alone cost.
-	Ignored Distribution `json:"ignored"`
-	Counted Distribution `json:"counted"`
-	Ratio   float64      `json:"ratio"` // of the medians of Counted and Alone
+	Ignored measure.Distribution `json:"ignored"`
+	Counted measure.Distribution `json:"counted"`
+	Ratio   float64              `json:"ratio"` // of the medians of Counted and Alone
 }
 
 // The load of that measurement, a second.
@@ -28,16 +29,16 @@ const (
 // beside delivers items while producers insert usage.
 func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, err error) {
 	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice, Rounds: o.Rounds}}
-	if m.provider, err = serve(0); err != nil {
+	if m.provider, err = measure.Serve(0); err != nil {
 		return nil, err
 	}
-	defer m.provider.close()
-	if _, err := r.pool.Exec(ctx, `CREATE UNLOGGED TABLE IF NOT EXISTS weir.bench_ignored (LIKE weir.usage INCLUDING ALL)`); err != nil {
+	defer m.provider.Close()
+	if _, err := r.Pool.Exec(ctx, `CREATE UNLOGGED TABLE IF NOT EXISTS weir.bench_ignored (LIKE weir.usage INCLUDING ALL)`); err != nil {
 		return nil, fmt.Errorf("create a table: %w", err)
 	}
-	defer r.pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_ignored`) //nolint:errcheck // the next run drops it
-	err = r.whileCounting(ctx, relay{lane: stripeLane(m.provider.address, 64), usage: usageRelay.usage}, func(relay *process.Relay) error {
-		if err := errors.Join(r.tidy(ctx), r.vacuum(ctx), m.load(ctx, weirLane, "warm-up", m.items(), nil)); err != nil {
+	defer r.Pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_ignored`) //nolint:errcheck // the next run drops it
+	err = r.whileCounting(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64), Usage: usageRelay.Usage}, func(relay *process.Relay) error {
+		if err := errors.Join(r.tidy(ctx), r.Vacuum(ctx), m.load(ctx, measure.WeirLane, "warm-up", m.items(), nil)); err != nil {
 			return err
 		}
 		b, err := r.besideRate(ctx, m, relay, besideRows)
@@ -55,23 +56,23 @@ func (r *usageRig) besideRate(ctx context.Context, m *latencies, relay *process.
 		found     turns
 		meanwhile func(context.Context) error
 	}{
-		{"alone", newTurns(r.server), nil},
-		{"ignored", newTurns(r.server), func(ctx context.Context) error {
+		{"alone", newTurns(r.Server), nil},
+		{"ignored", newTurns(r.Server), func(ctx context.Context) error {
 			apart := usageRig{rig: r.rig} // these rows belong in no window
 			_, err := apart.ingest(ctx, hundreds("weir.bench_ignored"), m.options.Slice, offered)
 			return err
 		}},
-		{"counted", newTurns(r.server), func(ctx context.Context) error {
+		{"counted", newTurns(r.Server), func(ctx context.Context) error {
 			rate, err := r.ingest(ctx, ways[0], m.options.Slice, offered)
 			rates = append(rates, rate)
 			return err
 		}},
 	}
-	r.step(fmt.Sprintf("delivering items beside %.0f rows a second", offered))
+	r.Step(fmt.Sprintf("delivering items beside %.0f rows a second", offered))
 	for turn := range m.options.Rounds * len(kinds) {
 		k := &kinds[turn%len(kinds)]
 		name := fmt.Sprintf("%s-%.0f-%d", k.name, offered, turn)
-		if err := m.load(ctx, weirLane, name, m.items(), k.meanwhile); err != nil {
+		if err := m.load(ctx, measure.WeirLane, name, m.items(), k.meanwhile); err != nil {
 			return Beside{}, err
 		}
 		if err := errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, &k.found)); err != nil {
@@ -79,7 +80,7 @@ func (r *usageRig) besideRate(ctx context.Context, m *latencies, relay *process.
 		}
 	}
 	b := Beside{Offered: offered, Rate: median(rates),
-		Alone: kinds[0].found.arrived.summary(), Ignored: kinds[1].found.arrived.summary(), Counted: kinds[2].found.arrived.summary()}
-	b.Ratio = ratio(b.Counted.P50, b.Alone.P50)
+		Alone: kinds[0].found.arrived.Summary(), Ignored: kinds[1].found.arrived.Summary(), Counted: kinds[2].found.arrived.Summary()}
+	b.Ratio = measure.Ratio(b.Counted.P50, b.Alone.P50)
 	return b, nil
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -75,11 +76,11 @@ func (m *heating) bursts(ctx context.Context) (all []Burst, err error) {
 		return nil, nil
 	}
 	for i, limits := range burstLimits {
-		least := ms(allowed(limits, n, burstLatency))
+		least := measure.Milliseconds(allowed(limits, n, burstLatency))
 		var started, idle, bare []float64
 		for round := range m.options.Rounds {
 			name := fmt.Sprintf("burst_%d_%d", i, round)
-			m.step(fmt.Sprintf("turn %d: a burst of %d, rate limit %.0f", round, n, limits.Rate))
+			m.Step(fmt.Sprintf("turn %d: a burst of %d, rate limit %.0f", round, n, limits.Rate))
 			took, err := m.burst(ctx, name, limits)
 			if err != nil {
 				return nil, err
@@ -88,25 +89,25 @@ func (m *heating) bursts(ctx context.Context) (all []Burst, err error) {
 			if err != nil {
 				return nil, err
 			}
-			started, idle, bare = append(started, ratio(least, ms(took[0]))), append(idle, ratio(least, ms(took[1]))), append(bare, ratio(least, ms(alone)))
+			started, idle, bare = append(started, measure.Ratio(least, measure.Milliseconds(took[0]))), append(idle, measure.Ratio(least, measure.Milliseconds(took[1]))), append(bare, measure.Ratio(least, measure.Milliseconds(alone)))
 		}
-		all = append(all, Burst{n, ms(burstLatency), limits.Concurrency, limits.Rate, least, median(started), median(idle), median(bare)})
+		all = append(all, Burst{n, measure.Milliseconds(burstLatency), limits.Concurrency, limits.Rate, least, median(started), median(idle), median(bare)})
 	}
 	return all, nil
 }
 
 // burst returns how long a new relay takes for its first burst, and for its second.
 func (m *heating) burst(ctx context.Context, lane string, limits laneLimits) (took [2]time.Duration, err error) {
-	p, err := serve(burstLatency)
+	p, err := measure.Serve(burstLatency)
 	if err != nil {
 		return took, err
 	}
-	defer p.close()
-	settings := stripeLane(p.address, limits.Concurrency)
+	defer p.Close()
+	settings := measure.StripeLane(p.Address, limits.Concurrency)
 	if limits.Rate > 0 {
 		settings = strings.Replace(settings, "rate: -1", fmt.Sprint("rate: ", limits.Rate), 1)
 	}
-	relay, err := m.start(ctx, relay{name: lane, lane: settings})
+	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: settings})
 	if err != nil {
 		return took, err
 	}
@@ -116,19 +117,19 @@ func (m *heating) burst(ctx context.Context, lane string, limits laneLimits) (to
 		if err := wait.For(ctx, pause); err != nil {
 			return took, err
 		}
-		if err := m.enqueue(ctx, lane, name, m.options.Burst); err != nil {
+		if err := m.Enqueue(ctx, lane, name, m.options.Burst); err != nil {
 			return took, err
 		}
 		// Only the sandbox is asked meanwhile: a query would compete with the claims.
 		if err := poll(ctx, func() bool { return p.Totals().Billed >= (i+1)*m.options.Burst }); err != nil {
 			return took, err
 		}
-		arrivals, err := m.arrivals(ctx, p, name)
+		arrivals, err := m.Arrivals(ctx, p, name)
 		if err != nil {
 			return took, err
 		}
 		for _, a := range arrivals {
-			took[i] = max(took[i], a.arrived+burstLatency)
+			took[i] = max(took[i], a.Arrived+burstLatency)
 		}
 	}
 	return took, nil
@@ -150,14 +151,14 @@ func poll(ctx context.Context, done func() bool) error {
 
 // bareBurst returns how long n calls take with a goroutine for each slot.
 func bareBurst(ctx context.Context, limits laneLimits, n int) (took time.Duration, err error) {
-	p, err := serve(burstLatency)
+	p, err := measure.Serve(burstLatency)
 	if err != nil {
 		return 0, err
 	}
-	defer p.close()
+	defer p.Close()
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: limits.Concurrency}}
 	defer client.CloseIdleConnections()
-	f := floor{client: client, target: "http://" + p.address + "/v1/billing/meter_events"}
+	f := floor{client: client, target: "http://" + p.Address + "/v1/billing/meter_events"}
 	items := make([]machine.Item, n)
 	var next atomic.Int64
 	var slots errgroup.Group

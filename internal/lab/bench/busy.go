@@ -7,60 +7,62 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // busy measures the latency beside the application's bulk.
 func (m *latencies) busy(ctx context.Context) (*Busy, error) {
-	all := newHistogram()
+	all := measure.NewHistogram()
 	var inserts, ratios []float64
 	for round := range m.options.Rounds {
 		name := fmt.Sprint("busy.", round)
-		m.step(fmt.Sprintf("turn %d: beside an INSERT of %d rows", round, m.options.Busy))
+		m.Step(fmt.Sprintf("turn %d: beside an INSERT of %d rows", round, m.options.Busy))
 		insert, arrivals, err := m.besideBulk(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		turn := newHistogram()
+		turn := measure.NewHistogram()
 		for _, a := range arrivals {
-			turn.add(a.arrived)
-			all.add(a.arrived)
+			turn.Add(a.Arrived)
+			all.Add(a.Arrived)
 		}
-		inserts = append(inserts, ms(insert))
-		ratios = append(ratios, ratio(turn.summary().P99, ms(insert)))
+		inserts = append(inserts, measure.Milliseconds(insert))
+		ratios = append(ratios, measure.Ratio(turn.Summary().P99, measure.Milliseconds(insert)))
 	}
-	return &Busy{Rows: m.options.Busy, Rate: busyRate, Insert: median(inserts), Weir: all.summary(), Ratio: median(ratios)}, nil
+	return &Busy{Rows: m.options.Busy, Rate: busyRate, Insert: median(inserts), Weir: all.Summary(), Ratio: median(ratios)}, nil
 }
 
 // besideBulk is one turn of busy. The items and the bulk begin together.
-func (m *latencies) besideBulk(ctx context.Context, name string) (insert time.Duration, arrivals []arrival, err error) {
-	if err := m.dropSlot(ctx); err != nil { // or the relay would read the last turn's bulk first
+func (m *latencies) besideBulk(ctx context.Context, name string) (insert time.Duration, arrivals []measure.Arrival, err error) {
+	if err := m.DropSlot(ctx); err != nil { // or the relay would read the last turn's bulk first
 		return 0, nil, err
 	}
-	relay, err := m.start(ctx, relay{lane: stripeLane(m.provider.address, 64)})
+	relay, err := m.Start(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64)})
 	if err != nil {
 		return 0, nil, err
 	}
 	defer func() { err = errors.Join(err, relay.Stop()) }()
-	if err := m.deliver(ctx, relay, weirLane, name+":warm", busyRate, warmUp/4); err != nil {
+	if err := m.deliver(ctx, relay, measure.WeirLane, name+":warm", busyRate, warmUp/4); err != nil {
 		return 0, nil, err
 	}
-	if _, err := m.pool.Exec(ctx, `CREATE TABLE public.weir_bench_application (id bigint, note text)`); err != nil {
+	if _, err := m.Pool.Exec(ctx, `CREATE TABLE public.weir_bench_application (id bigint, note text)`); err != nil {
 		return 0, nil, err
 	}
 	defer func() {
-		_, dropped := m.pool.Exec(context.WithoutCancel(ctx), `DROP TABLE public.weir_bench_application`)
+		_, dropped := m.Pool.Exec(context.WithoutCancel(ctx), `DROP TABLE public.weir_bench_application`)
 		err = errors.Join(err, dropped)
 	}()
 	group, both := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		began := time.Now()
-		_, err := m.pool.Exec(both, `
+		_, err := m.Pool.Exec(both, `
 INSERT INTO public.weir_bench_application SELECT g, 'row ' || g FROM generate_series(1, $1::int) g`, m.options.Busy)
 		insert = time.Since(began)
 		return err
 	})
 	group.Go(func() error {
-		_, err := m.produce(both, weirLane, name, busyRate, max(1, int(busyRate*m.options.Slice.Seconds())), 1)
+		_, err := m.produce(both, measure.WeirLane, name, busyRate, max(1, int(busyRate*m.options.Slice.Seconds())), 1)
 		return err
 	})
 	if err := group.Wait(); err != nil {
@@ -69,20 +71,20 @@ INSERT INTO public.weir_bench_application SELECT g, 'row ' || g FROM generate_se
 	if err := m.settled(ctx, relay); err != nil {
 		return 0, nil, err
 	}
-	arrivals, err = m.arrivals(ctx, m.provider, name)
+	arrivals, err = m.Arrivals(ctx, m.provider, name)
 	return insert, arrivals, err
 }
 
 // started measures the wait of one item behind a backlog that was enqueued while no relay ran. It leaves that backlog
 // in a lane of its own.
 func (m *latencies) started(ctx context.Context) (_ *Started, err error) {
-	m.step(fmt.Sprintf("a start on a backlog of %d items", m.options.Backlog))
+	m.Step(fmt.Sprintf("a start on a backlog of %d items", m.options.Backlog))
 	const lane = "backlog"
-	settings := relay{name: lane, lane: stripeLane(m.provider.address, 64)}
-	if err := m.dropSlot(ctx); err != nil {
+	settings := measure.RelaySettings{Name: lane, Lane: measure.StripeLane(m.provider.Address, 64)}
+	if err := m.DropSlot(ctx); err != nil {
 		return nil, err
 	}
-	earlier, err := m.start(ctx, settings) // leaves a slot, which has the backlog
+	earlier, err := m.Start(ctx, settings) // leaves a slot, which has the backlog
 	if err != nil {
 		return nil, err
 	}
@@ -94,14 +96,14 @@ func (m *latencies) started(ctx context.Context) (_ *Started, err error) {
 		return nil, err
 	}
 	insert := time.Since(began)
-	relay, err := m.start(ctx, settings)
+	relay, err := m.Start(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, relay.Stop()) }()
-	if err := m.enqueue(ctx, lane, lane, 1); err != nil {
+	if err := m.Enqueue(ctx, lane, lane, 1); err != nil {
 		return nil, err
 	}
 	waited, err := m.waitOfLast(ctx, m.provider, lane)
-	return &Started{Backlog: m.options.Backlog, Insert: ms(insert), Wait: ms(waited), Ratio: ratio(ms(waited), ms(insert))}, err
+	return &Started{Backlog: m.options.Backlog, Insert: measure.Milliseconds(insert), Wait: measure.Milliseconds(waited), Ratio: measure.Ratio(measure.Milliseconds(waited), measure.Milliseconds(insert))}, err
 }

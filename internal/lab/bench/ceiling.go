@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -16,11 +17,11 @@ const ceilingBatch = 1000
 // claims and passes its items to the other, which accepts them. Nothing is sent, and nobody listens.
 type ceiling struct{ claims, accepts *pgx.Conn }
 
-func (s *server) openCeiling(ctx context.Context) (c ceiling, err error) {
-	if c.claims, err = s.connect(ctx, machine.SessionParameters()); err != nil {
+func (s *rig) openCeiling(ctx context.Context) (c ceiling, err error) {
+	if c.claims, err = s.Connect(ctx, machine.SessionParameters()); err != nil {
 		return c, err
 	}
-	if c.accepts, err = s.connect(ctx, machine.SessionParameters()); err != nil {
+	if c.accepts, err = s.Connect(ctx, machine.SessionParameters()); err != nil {
 		c.close(ctx)
 	}
 	return c, err
@@ -41,7 +42,7 @@ func (c ceiling) run(ctx context.Context) error {
 		defer close(claimed)
 		store := machine.NewStore(c.claims, machine.DefaultPolicy())
 		for last := int64(0); ; {
-			items, err := store.Sweep(ctx, machine.Claimer{Exporter: referenceLane, Owner: "ceiling"}, last, ceilingBatch)
+			items, err := store.Sweep(ctx, machine.Claimer{Exporter: measure.ReferenceLane, Owner: "ceiling"}, last, ceilingBatch)
 			if err != nil || len(items) == 0 {
 				return err
 			}

@@ -11,11 +11,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // CompanyOptions are the options of MeasureCompany.
 type CompanyOptions struct {
-	Options
+	measure.Options
 	Customers []int // who pay, in each run
 	BusyOneIn int   // one of so many uses each meter every five minutes, and the others once a week
 	Quick     bool  // without the idle minute, and with an hour's usage in one piece
@@ -44,7 +45,7 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 		c.young = o.Young
 		size := &CompanySize{Customers: n}
 		if err = c.live(ctx, size, o.Quick || report.RenewalOnly, report.RenewalOnly); err != nil {
-			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.cluster.LogTail())
+			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.Cluster.LogTail())
 		}
 		if err := errors.Join(err, c.close()); err != nil {
 			return nil, fmt.Errorf("%d customers: %w", n, err)
@@ -70,7 +71,7 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick, renewalOnly 
 			if err := c.runPhase(ctx, p, hour, after, do); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			c.step(p.String())
+			c.Step(p.String())
 			return nil
 		}
 	}
@@ -84,14 +85,14 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick, renewalOnly 
 		func() error { return c.initialize(ctx) },
 		func() error { return c.jump(ctx, historyEnd) },
 		func() error {
-			c.step(fmt.Sprintf("adding the history of %d customers", c.payers))
+			c.Step(fmt.Sprintf("adding the history of %d customers", c.payers))
 			return c.addPast(ctx, s)
 		},
 	}
 	// Each phase begins later in its hour than the one before, so that the hourly turns are due.
 	before := []func() error{
 		phase(killedPhase, historyEnd.Add(time.Hour), 10*time.Minute, c.finishDespiteKills),
-		func() error { return c.pool.QueryRow(ctx, equalSQL).Scan(&s.ComparedDespiteKills) },
+		func() error { return c.Pool.QueryRow(ctx, equalSQL).Scan(&s.ComparedDespiteKills) },
 		func() error { return c.status(ctx, &s.StatusPages[0]) },
 		func() error {
 			return errors.Join(c.exec(ctx, yearSQL), c.exec(ctx, `VACUUM (ANALYZE) weir.invoice_lines`))
@@ -157,7 +158,7 @@ func (c *business) use(ctx context.Context, p *Phase) error {
 
 func (c *business) startRelay() error {
 	relay, err := process.Start(process.Options{
-		Program: c.options.Program, Config: c.path("weir.yaml"), Home: c.dir, Listen: c.listen, Log: c.options.Log,
+		Program: c.Options.Program, Config: c.Path("weir.yaml"), Home: c.Dir, Listen: c.listen, Log: c.Options.Log,
 	})
 	if err == nil {
 		c.relay = relay
@@ -204,7 +205,7 @@ INSERT INTO public.requests (account_id, input_tokens, output_tokens, images) SE
 func (c *business) done(ctx context.Context, p *Phase) (bool, error) {
 	var undone, problem string
 	err := errors.Join(c.relay.Ended(), c.exec(ctx, skipGraceSQL, p.began),
-		c.pool.QueryRow(ctx, undoneSQL, p.began, p.used).Scan(&undone, &problem))
+		c.Pool.QueryRow(ctx, undoneSQL, p.began, p.used).Scan(&undone, &problem))
 	if err != nil {
 		return false, err
 	}
@@ -253,7 +254,7 @@ func (c *business) finishDespiteKills(ctx context.Context, p *Phase) error {
 	started := time.Now()
 	return wait.Until(ctx, 200*time.Millisecond, func() (bool, error) {
 		var stored, compared bool
-		err := c.pool.QueryRow(ctx, `
+		err := c.Pool.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM weir.invoice_lines), EXISTS (SELECT FROM weir.reconcilers WHERE invoices_at IS NOT NULL)`).
 			Scan(&stored, &compared)
 		if err != nil {
@@ -286,7 +287,7 @@ func (c *business) probe(ctx context.Context, p *Phase, do func() error) error {
 	err := beside(ctx, 200*time.Millisecond, func() error {
 		var identifier string
 		began := time.Now()
-		err := c.pool.QueryRow(ctx, sql, len(enqueued)).Scan(&identifier)
+		err := c.Pool.QueryRow(ctx, sql, len(enqueued)).Scan(&identifier)
 		enqueued[identifier] = began
 		return err
 	}, do)
@@ -296,15 +297,15 @@ func (c *business) probe(ctx context.Context, p *Phase, do func() error) error {
 	if err := c.finish(ctx, p); err != nil {
 		return err
 	}
-	h := newHistogram()
+	h := measure.NewHistogram()
 	for identifier, began := range enqueued {
 		entry, _ := c.stripe.Entry(identifier)
 		if entry.Billed != 1 {
 			return fmt.Errorf("item %s was billed %d times", identifier, entry.Billed)
 		}
-		h.add(entry.FirstReceived.Sub(began))
+		h.Add(entry.FirstReceived.Sub(began))
 	}
-	p.Latency = h.summary()
+	p.Latency = h.Summary()
 	return nil
 }
 
@@ -321,13 +322,13 @@ func (c *business) rest(ctx context.Context, s *CompanySize, quick bool) (err er
 	if err := errors.Join(err, wait.For(ctx, 10*time.Second)); err != nil {
 		return err
 	}
-	c.step(fmt.Sprintf("the rest of the hour: p50 %.1f ms", s.phase(hourPhase).Latency.P50))
+	c.Step(fmt.Sprintf("the rest of the hour: p50 %.1f ms", s.phase(hourPhase).Latency.P50))
 	p := &Phase{Name: idlePhase}
 	s.Phases = append(s.Phases, p)
 	before, err := c.relay.Cost()
 	p.RelayCPU = -before.CPU.Seconds()
 	err = errors.Join(err, c.account(ctx, p, func() error { return wait.For(ctx, time.Minute) }), c.noteRelay(p))
-	c.step(p.String())
+	c.Step(p.String())
 	return err
 }
 
@@ -353,7 +354,7 @@ SELECT count(*) FILTER (WHERE status = 'equal' OR lacks = carried AND carries = 
  WHERE period_end = {renewal}`
 
 func (c *business) readOutcome(ctx context.Context, s *CompanySize) error {
-	return c.pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
+	return c.Pool.QueryRow(ctx, c.sized(outcomeSQL)).Scan(&s.Settled, &s.Carried, &s.Unconfirmed, &s.Drifts)
 }
 
 // conclude reads how the month has ended, and measures what needs no relay.

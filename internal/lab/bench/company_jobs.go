@@ -70,7 +70,7 @@ func (c *business) sample(ctx context.Context, p *Phase, used map[int]time.Durat
 	var pid int
 	var streams bool
 	var sql string
-	rows, _ := c.pool.Query(ctx, backendsSQL, companyRole) // rows has the error
+	rows, _ := c.Pool.Query(ctx, backendsSQL, companyRole) // rows has the error
 	_, err := pgx.ForEachRow(rows, []any{&pid, &streams, &sql}, func() error {
 		name := jobOf(sql)
 		if streams {
@@ -95,7 +95,7 @@ SELECT query, calls, shared_blks_hit + shared_blks_read, total_exec_time / 1000,
 func (c *business) readStatements(ctx context.Context, p *Phase) error {
 	var s Statement
 	var returned int64
-	rows, _ := c.pool.Query(ctx, statementsSQL, companyRole) // rows has the error
+	rows, _ := c.Pool.Query(ctx, statementsSQL, companyRole) // rows has the error
 	_, err := pgx.ForEachRow(rows, []any{&s.Text, &s.Calls, &s.Pages, &s.Seconds, &returned}, func() error {
 		s.Job = jobOf(s.Text)
 		p.job(s.Job).Pages += s.Pages
@@ -114,7 +114,7 @@ func (c *business) readStatements(ctx context.Context, p *Phase) error {
 
 // statementCPU returns the median CPU time of a statement, in seconds.
 func (c *business) statementCPU(ctx context.Context, sql string) (float64, error) {
-	db, err := c.connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "jit": "off"})
+	db, err := c.Connect(ctx, map[string]string{"max_parallel_workers_per_gather": "0", "jit": "off"})
 	if err != nil {
 		return 0, err
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // fetched returns the items that a day's invoice rounds fetch, with its share of a renewal, over a day's new items.
@@ -79,7 +81,7 @@ func (c *Company) Rows() (rows [][]string) {
 		return fmt.Sprintf("%d; %d", s.ComparedDespiteKills, s.phase(killedPhase).Kills)
 	})
 	figure := func(name string, most float64, of func(*CompanySize) float64) {
-		add(name, func(s *CompanySize) string { return fmt.Sprintf("%.2f", of(s)) }, goal("≤", most, of(last) <= most))
+		add(name, func(s *CompanySize) string { return fmt.Sprintf("%.2f", of(s)) }, measure.GoalWords("≤", most, of(last) <= most))
 	}
 	figure("items that invoice rounds fetch, over new ones", 3, (*CompanySize).fetched)
 	figure("MiB at the renewal", 150, (*CompanySize).renewalMiB)
@@ -87,21 +89,21 @@ func (c *Company) Rows() (rows [][]string) {
 		figure("  over the first size", 1.5, func(s *CompanySize) float64 { return s.renewalMiB() / first.renewalMiB() })
 	}
 	figure("an item's p50 at the renewal, over the ordinary hour", 2, func(s *CompanySize) float64 {
-		return ratio(max(s.phase(draftsPhase).Latency.P50, s.phase(renewalPhase).Latency.P50), s.phase(hourPhase).Latency.P50)
+		return measure.Ratio(max(s.phase(draftsPhase).Latency.P50, s.phase(renewalPhase).Latency.P50), s.phase(hourPhase).Latency.P50)
 	})
 	figure("pages of status, a year of lines over a month", 1.5, func(s *CompanySize) float64 {
-		return ratio(float64(s.StatusPages[1]), float64(s.StatusPages[0]))
+		return measure.Ratio(float64(s.StatusPages[1]), float64(s.StatusPages[0]))
 	})
 	if last.phase(idlePhase) != nil {
 		figure("an idle minute, in plain scans of the accounts", 2, func(s *CompanySize) float64 {
-			return ratio(s.phase(idlePhase).total().CPU, s.PlainScan)
+			return measure.Ratio(s.phase(idlePhase).total().CPU, s.PlainScan)
 		})
 		figure("  of that, for reading the accounts", 2, func(s *CompanySize) float64 {
-			return ratio(s.phase(idlePhase).job("payers").CPU, s.PlainScan)
+			return measure.Ratio(s.phase(idlePhase).job("payers").CPU, s.PlainScan)
 		})
 	}
 	figure("usage_so_far beside 100,000 uncounted rows, over none", 3, func(s *CompanySize) float64 {
-		return ratio(s.SoFar[1], s.SoFar[0])
+		return measure.Ratio(s.SoFar[1], s.SoFar[0])
 	})
 	figure("GB for a year of 1,000 busy customers, by calculation", 100, func(s *CompanySize) float64 { return s.YearsDisk / 1e9 })
 	return rows

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Company is the result of MeasureCompany.
@@ -15,10 +17,10 @@ type Company struct {
 
 // CompanySize is the result for one number of customers.
 type CompanySize struct {
-	Customers int      `json:"customers"`
-	Items     int      `json:"items"` // of the history
-	Bytes     Bytes    `json:"bytes"`
-	Phases    []*Phase `json:"phases"`
+	Customers int           `json:"customers"`
+	Items     int           `json:"items"` // of the history
+	Bytes     measure.Bytes `json:"bytes"`
+	Phases    []*Phase      `json:"phases"`
 
 	ComparedDespiteKills int `json:"lines_compared_despite_kills"` // of January
 	Settled              int `json:"lines_settled"`                // of February: equal, or carried once
@@ -35,15 +37,15 @@ type CompanySize struct {
 
 // Phase is what a relay has done from one start, in which each timer that is due fires once.
 type Phase struct {
-	Name     string              `json:"name"`
-	Seconds  float64             `json:"seconds"`
-	Kills    int                 `json:"kills,omitempty"`
-	Requests int                 `json:"requests"` // that read from Stripe
-	RelayCPU float64             `json:"relay_cpu_seconds"`
-	MaxRSS   int64               `json:"relay_max_rss_bytes"`
-	Latency  Distribution        `json:"latency,omitzero"`
-	Jobs     map[string]*JobCost `json:"jobs"`
-	Heaviest []Statement         `json:"heaviest"`
+	Name     string               `json:"name"`
+	Seconds  float64              `json:"seconds"`
+	Kills    int                  `json:"kills,omitempty"`
+	Requests int                  `json:"requests"` // that read from Stripe
+	RelayCPU float64              `json:"relay_cpu_seconds"`
+	MaxRSS   int64                `json:"relay_max_rss_bytes"`
+	Latency  measure.Distribution `json:"latency,omitzero"`
+	Jobs     map[string]*JobCost  `json:"jobs"`
+	Heaviest []Statement          `json:"heaviest"`
 
 	began  time.Time     // by the company's clock
 	used   time.Time     // up to when the application has made its requests

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/localhttp"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // All customers subscribe on January 1, or on February 1 if the company is young.
@@ -53,7 +54,7 @@ type business struct {
 	relay  *process.Relay
 }
 
-func openCompany(ctx context.Context, o Options, payers int) (_ *business, err error) {
+func openCompany(ctx context.Context, o measure.Options, payers int) (_ *business, err error) {
 	folder, err := os.MkdirTemp("", "weir-clock-")
 	if err != nil {
 		return nil, err
@@ -64,7 +65,7 @@ func openCompany(ctx context.Context, o Options, payers int) (_ *business, err e
 			err = errors.Join(err, c.close())
 		}
 	}()
-	o.env, err = c.clock.Environment()
+	o.Env, err = c.clock.Environment()
 	if err := errors.Join(err, os.Chmod(folder, 0o755), c.clock.Jump(founded.Add(-time.Hour))); err != nil {
 		return nil, err
 	}
@@ -91,30 +92,30 @@ func (c *business) close() (err error) {
 		c.api.Close()
 	}
 	if c.rig != nil {
-		err = c.rig.close()
+		err = c.rig.Close()
 	}
 	return errors.Join(err, os.RemoveAll(filepath.Dir(c.clock.File)))
 }
 
 // jump sets the time, and restarts the server with it.
 func (c *business) jump(ctx context.Context, to time.Time) error {
-	c.pool.Close()
-	if err := errors.Join(c.clock.Jump(to), c.cluster.Restart(ctx)); err != nil {
+	c.Pool.Close()
+	if err := errors.Join(c.clock.Jump(to), c.Cluster.Restart(ctx)); err != nil {
 		return err
 	}
-	pool, err := connect.Open(ctx, c.url, producers+4, map[string]string{"application_name": applicationName})
+	pool, err := connect.Open(ctx, c.URL, measure.Producers+4, map[string]string{"application_name": measure.ApplicationName})
 	if err != nil {
 		return err
 	}
-	c.pool = pool
+	c.Pool = pool
 	return c.exec(ctx, `UPDATE weir.home SET seen_at = now()`) // or the skipped time would look like a restore
 }
 
 // weir runs a command in the company's folder.
 func (c *business) weir(ctx context.Context, args ...string) ([]byte, error) {
-	command := exec.CommandContext(ctx, c.options.Program, args...)
-	command.Dir = c.dir
-	command.Env = []string{"HOME=" + c.dir}
+	command := exec.CommandContext(ctx, c.Options.Program, args...)
+	command.Dir = c.Dir
+	command.Env = []string{"HOME=" + c.Dir}
 	out, err := command.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
@@ -144,7 +145,7 @@ func (c *business) sized(sql string) string {
 }
 
 func (c *business) exec(ctx context.Context, sql string, args ...any) error {
-	_, err := c.pool.Exec(ctx, c.sized(sql), args...)
+	_, err := c.Pool.Exec(ctx, c.sized(sql), args...)
 	return err
 }
 
@@ -159,7 +160,7 @@ INSERT INTO public.accounts SELECT n, 'Account ' || n, 'cus_' || n FROM generate
 
 // initialize creates the application, and has weir init write all settings but the addresses.
 func (c *business) initialize(ctx context.Context) error {
-	database, err := url.Parse(c.url)
+	database, err := url.Parse(c.URL)
 	if err != nil {
 		return err
 	}
@@ -171,7 +172,7 @@ func (c *business) initialize(ctx context.Context) error {
 	if c.young { // no payments have earned it any requests yet
 		addresses = fmt.Appendf(addresses, "reconcile: {read_allowance: %d}\n", 500*c.payers)
 	}
-	err = errors.Join(stage.Execute(ctx, c.url, role, c.sized(applicationSQL)), os.WriteFile(c.path("weir.yaml"), addresses, 0o600))
+	err = errors.Join(stage.Execute(ctx, c.URL, role, c.sized(applicationSQL)), os.WriteFile(c.Path("weir.yaml"), addresses, 0o600))
 	if err != nil {
 		return err
 	}
@@ -273,7 +274,7 @@ WITH kept AS (
     INSERT INTO weir.usage (tenant_key, meter, value, at)
     SELECT tenant, meter, value, used FROM past WHERE at >= {end} - interval '7 days'
  RETURNING value
-)` + keptSQL + `;
+)` + measure.KeptSQL + `;
 
 INSERT INTO public.accounts SELECT n, 'Account ' || n FROM generate_series({payers} + 1, {accounts}) n;
 TRUNCATE weir.customers, weir.payers;
@@ -290,25 +291,25 @@ SELECT (pg_total_relation_size('weir.packs') + pg_total_relation_size('weir.pack
 
 // addPast fills the database, and tells Stripe the same usage in one event for each hour.
 func (c *business) addPast(ctx context.Context, into *CompanySize) error {
-	db, err := c.connect(ctx, map[string]string{"statement_timeout": "0"})
+	db, err := c.Connect(ctx, map[string]string{"statement_timeout": "0"})
 	if err != nil {
 		return err
 	}
 	defer db.Close(ctx)
-	if err := fill(ctx, db, c.sized(pastSQL)); err != nil {
+	if err := measure.Fill(ctx, db, c.sized(pastSQL)); err != nil {
 		return err
 	}
 	if err := db.QueryRow(ctx, `SELECT max(id) FROM weir.outbox`).Scan(&into.Items); err != nil {
 		return err
 	}
-	if into.Bytes, err = readBytes(ctx, db, into.Items); err != nil {
+	if into.Bytes, err = measure.ReadBytes(ctx, db, into.Items); err != nil {
 		return err
 	}
 	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
 		return err
 	}
-	c.step("packing")
-	if _, err := retention.Pack(ctx, c.pool, "stripe"); err != nil {
+	c.Step("packing")
+	if _, err := retention.Pack(ctx, c.Pool, "stripe"); err != nil {
 		return err
 	}
 	if err := c.exec(ctx, `VACUUM (ANALYZE)`); err != nil {
@@ -317,7 +318,7 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	if err := db.QueryRow(ctx, packedItemSQL).Scan(&into.PackedItem); err != nil {
 		return err
 	}
-	c.step("telling the sandbox")
+	c.Step("telling the sandbox")
 	if err := c.subscribe(); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ type ComparisonCost struct {
 
 // measureComparisons grows the followed table to each size, with recent rows, and takes the median of three passes.
 func (r *rig) measureComparisons(ctx context.Context, sizes ...int) (all []ComparisonCost, _ error) {
-	conn, err := r.connect(ctx, machine.SessionParameters())
+	conn, err := r.Connect(ctx, machine.SessionParameters())
 	if err != nil {
 		return nil, err
 	}

@@ -8,13 +8,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Copy is how long other tenants' usage waits behind one large COPY. Times are in milliseconds.
 type Copy struct {
 	Rows int `json:"rows"`
 	// Others is from a row's commit to that of the cut that has counted it, from the COPY's start until it is counted.
-	Others Distribution `json:"commit_to_window"`
+	Others measure.Distribution `json:"commit_to_window"`
 	// Counted is the same for the COPY's own rows.
 	Counted float64 `json:"counted_ms"`
 	// GroupBy is how long a bare GROUP BY of its rows takes afterwards.
@@ -23,9 +24,9 @@ type Copy struct {
 
 // behindCopy commits rows in one COPY while a relay counts the probes of other tenants.
 func (r *usageRig) behindCopy(ctx context.Context, rows int) (c Copy, err error) {
-	r.step(fmt.Sprintf("counting other tenants' usage behind a COPY of %d rows", rows))
+	r.Step(fmt.Sprintf("counting other tenants' usage behind a COPY of %d rows", rows))
 	c.Rows = rows
-	tenant := "copy " + r.run
+	tenant := "copy " + r.Prefix
 	var xact uint64
 	err = r.whileCounting(ctx, usageRelay, func(*process.Relay) error {
 		return r.probing(ctx, "behind", func() (err error) {
@@ -33,7 +34,7 @@ func (r *usageRig) behindCopy(ctx context.Context, rows int) (c Copy, err error)
 				return err
 			}
 			return wait.Until(ctx, 50*time.Millisecond, func() (done bool, err error) {
-				err = r.pool.QueryRow(ctx, `SELECT pg_visible_in_snapshot($1, snapshot) FROM weir.cursors WHERE source = 'usage'`, xact).Scan(&done)
+				err = r.Pool.QueryRow(ctx, `SELECT pg_visible_in_snapshot($1, snapshot) FROM weir.cursors WHERE source = 'usage'`, xact).Scan(&done)
 				return done, err
 			})
 		})
@@ -44,7 +45,7 @@ func (r *usageRig) behindCopy(ctx context.Context, rows int) (c Copy, err error)
 	if c.Others, err = r.lag(ctx, "behind"); err != nil {
 		return c, err
 	}
-	err = r.pool.QueryRow(ctx, `
+	err = r.Pool.QueryRow(ctx, `
 SELECT 1000 * extract(epoch FROM max(pg_xact_commit_timestamp(xmin)) - pg_xact_commit_timestamp($1::xid8::xid))::float8
   FROM weir.windows
  WHERE starts_with(tenant_key, $2)`, xact, tenant).Scan(&c.Counted)
@@ -52,7 +53,7 @@ SELECT 1000 * extract(epoch FROM max(pg_xact_commit_timestamp(xmin)) - pg_xact_c
 		return c, fmt.Errorf("read commit times: %w", err)
 	}
 	rate, err := r.groupBy(ctx, fmt.Sprintf("xact = '%d'", xact))
-	c.GroupBy = 1000 * ratio(float64(rows), rate)
+	c.GroupBy = 1000 * measure.Ratio(float64(rows), rate)
 	return c, err
 }
 
@@ -62,7 +63,7 @@ func (r *usageRig) copyIn(ctx context.Context, prefix string, rows int) (xact ui
 	for i := range rows {
 		fmt.Fprintf(&text, "%s%03d\trequests\t0.25\n", prefix, i*617%customers)
 	}
-	conn, err := r.connect(ctx, nil)
+	conn, err := r.Connect(ctx, nil)
 	if err != nil {
 		return 0, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // MeasureCost drains backlogs with relays, and adds up the cost of each process.
@@ -23,20 +24,20 @@ func MeasureCost(ctx context.Context, o CostOptions) (_ *Cost, err error) {
 			err = json.Unmarshal(text, &c.baseline)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("baseline: %w: name a file that weir bench cost --json has written", err)
+			return nil, fmt.Errorf("baseline: %w: name a file that bin/bench cost --json has written", err)
 		}
 	}
 	r, err := setUp(ctx, o.Options)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	if r.backend == 0 {
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if r.Backend == 0 {
 		return nil, errors.New("the server isn't on this machine, so its processes can't be measured: leave out the database for a private cluster")
 	}
 	var rounds []Cost
 	for round := range o.Rounds {
-		r.step(fmt.Sprintf("round %d", round))
+		r.Step(fmt.Sprintf("round %d", round))
 		one, err := r.costOf(ctx, fmt.Sprint("cost", round), o.Items)
 		if err != nil {
 			return nil, err
@@ -50,12 +51,12 @@ func MeasureCost(ctx context.Context, o CostOptions) (_ *Cost, err error) {
 		}
 		*field.value = median(values)
 	}
-	return c, r.dropSlot(ctx)
+	return c, r.DropSlot(ctx)
 }
 
 // CostOptions set what the cost is measured with.
 type CostOptions struct {
-	Options
+	measure.Options
 	Items  int
 	Rounds int
 	// Baseline is a file with the report of an earlier run to compare with, or "".
@@ -90,7 +91,7 @@ func (c *Cost) Err() error {
 	if !c.check || c.baseline == nil {
 		return nil
 	}
-	if max(ratio(c.WALBytes, c.baseline.WALBytes), ratio(c.Pages, c.baseline.Pages)) <= 1+tolerance {
+	if max(measure.Ratio(c.WALBytes, c.baseline.WALBytes), measure.Ratio(c.Pages, c.baseline.Pages)) <= 1+tolerance {
 		return nil
 	}
 	return fmt.Errorf("an item takes %.0f bytes of WAL and %.0f pages, and the baseline has %.0f and %.0f: find the cause, "+
@@ -99,30 +100,30 @@ func (c *Cost) Err() error {
 
 // pagesRead returns how many pages have been read in the database, after the sessions of all relays have ended.
 func (r *rig) pagesRead(ctx context.Context) (float64, error) {
-	err := awaitOrGiveUp(ctx, func() (bool, error) {
-		return fetch.Value[bool](ctx, r.pool, "wait for the relay's sessions", `
+	err := measure.AwaitOrGiveUp(ctx, func() (bool, error) {
+		return fetch.Value[bool](ctx, r.Pool, "wait for the relay's sessions", `
 SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'weir' AND datname = current_database())
   FROM pg_stat_force_next_flush()`)
 	})
 	if err != nil {
 		return 0, err
 	}
-	return fetch.Value[float64](ctx, r.pool, "count pages", `SELECT `+pagesReadSQL+`::float8`)
+	return fetch.Value[float64](ctx, r.Pool, "count pages", `SELECT `+measure.PagesReadSQL+`::float8`)
 }
 
 func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error) {
 	if err := r.catchUp(ctx); err != nil {
 		return c, err
 	}
-	spent := tab{server: r.server}
-	if err := r.backlog(ctx, &spent, weirLane, name, n); err != nil {
+	spent := measure.Tab{Server: r.Server}
+	if err := r.backlog(ctx, &spent, measure.WeirLane, name, n); err != nil {
 		return c, err
 	}
 	pagesBefore, err := r.pagesRead(ctx)
 	if err != nil {
 		return c, err
 	}
-	relay, err := r.launch(ctx, relay{lane: nullLane()})
+	relay, err := r.Launch(ctx, measure.RelaySettings{Lane: nullLane()})
 	if err != nil {
 		return c, err
 	}
@@ -133,7 +134,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	if _, err := r.read(ctx, relay); err != nil {
 		return c, err
 	}
-	if err := spent.off(ctx, n); err != nil {
+	if err := spent.Off(ctx, n); err != nil {
 		return c, err
 	}
 	took, err := relay.Cost()
@@ -141,17 +142,17 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 		return c, err
 	}
 	each := func(v float64) float64 { return v / float64(n) }
-	c.Relay, c.Calls, c.WALBytes = each(float64(took.CPU.Microseconds())), each(float64(took.Calls)), spent.expense().WALBytes
+	c.Relay, c.Calls, c.WALBytes = each(float64(took.CPU.Microseconds())), each(float64(took.Calls)), spent.Expense().WALBytes
 	for _, of := range []struct {
 		to          *float64
 		application string
-	}{{&c.Statements, "weir"}, {&c.Walsender, "weir/" + slot}} {
+	}{{&c.Statements, "weir"}, {&c.Walsender, "weir/" + measure.Slot}} {
 		if *of.to, err = r.cpuOf(ctx, of.application); err != nil {
 			return c, err
 		}
 		*of.to = each(*of.to)
 	}
-	c.Others = max(0, each(float64(spent.sum.cpu.Microseconds()))-c.Statements-c.Walsender)
+	c.Others = max(0, each(float64(spent.Sum.Cpu.Microseconds()))-c.Statements-c.Walsender)
 	c.Sum = c.Relay + c.Statements + c.Walsender + c.Others
 	if err := relay.Stop(); err != nil {
 		return c, err
@@ -164,7 +165,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 // cpuOf returns the CPU time of an application's backends since they began, in microseconds.
 func (r *rig) cpuOf(ctx context.Context, application string) (sum float64, err error) {
 	var pids []int
-	err = r.pool.QueryRow(ctx, `SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = $1`, application).Scan(&pids)
+	err = r.Pool.QueryRow(ctx, `SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = $1`, application).Scan(&pids)
 	if err != nil {
 		return 0, fmt.Errorf("find the relay's connections: %w", err)
 	}
@@ -206,7 +207,7 @@ func (c *Cost) Rows() [][]string {
 		row := []string{f.name, fmt.Sprintf("%.1f %s", *f.value, f.unit)}
 		if c.baseline != nil && *c.baseline.fields()[i].value > 0 {
 			before := *c.baseline.fields()[i].value
-			change := ratio(*f.value, before)
+			change := measure.Ratio(*f.value, before)
 			row = append(row, fmt.Sprintf("%.1f %s", before, f.unit), fmt.Sprintf("%.2f", change))
 			if before > 1 && (change > 1+tolerance || change < 1-tolerance) {
 				row = append(row, "changed")

@@ -12,16 +12,17 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
-// usageRig is what weir bench usage measures on: a rig that knows how many rows of raw usage it has inserted.
+// usageRig is what the benchmark of usage measures on: a rig that knows how many rows of raw usage it has inserted.
 type usageRig struct {
 	*rig
 	inserted atomic.Int64
 }
 
 // usageRelay counts once a second. Of its meters, only series bills its windows during a run.
-var usageRelay = relay{lane: nullLane(), usage: `
+var usageRelay = measure.RelaySettings{Lane: nullLane(), Usage: `
   meters:
     requests: {lane: bench, grace: 720h}
     probe: {lane: bench, grace: 720h}
@@ -31,7 +32,7 @@ var usageRelay = relay{lane: nullLane(), usage: `
 // expects: a scan of the rows would take its time from what is measured.
 func (r *usageRig) counted(ctx context.Context, relay *process.Relay) error {
 	return relay.Await(ctx, func() (done bool, err error) {
-		err = r.pool.QueryRow(ctx, `
+		err = r.Pool.QueryRow(ctx, `
 SELECT coalesce((SELECT xact FROM weir.usage ORDER BY xact DESC LIMIT 1) < pg_snapshot_xmax(snapshot), true)
    AND (SELECT count(*) FROM pg_snapshot_xip(snapshot) id
          WHERE id = (SELECT xact FROM weir.usage WHERE xact >= id ORDER BY xact LIMIT 1)) = 0
@@ -44,7 +45,7 @@ SELECT coalesce((SELECT xact FROM weir.usage ORDER BY xact DESC LIMIT 1) < pg_sn
 // proved waits until the partitions that earlier turns have filled are proved to be counted. It removes none.
 func (r *usageRig) proved(ctx context.Context, relay *process.Relay) error {
 	return relay.Await(ctx, func() (done bool, err error) {
-		err = r.pool.QueryRow(ctx, `
+		err = r.Pool.QueryRow(ctx, `
 SELECT weir.trim_usage('1000 years') IS NOT NULL
    AND NOT EXISTS (SELECT FROM weir.usage_partitions p, weir.cursors c
                     WHERE c.source = 'usage' AND p.hi <= pg_snapshot_xmin(c.snapshot) AND p.newest IS NULL AND p.drift IS NULL)`).Scan(&done)
@@ -57,11 +58,11 @@ SELECT weir.trim_usage('1000 years') IS NOT NULL
 
 // whileCounting runs f while a relay has nothing to count but what f inserts. The relay's slot is new, so it doesn't
 // read the log of earlier turns.
-func (r *usageRig) whileCounting(ctx context.Context, settings relay, f func(*process.Relay) error) (err error) {
-	if err := r.dropSlot(ctx); err != nil {
+func (r *usageRig) whileCounting(ctx context.Context, settings measure.RelaySettings, f func(*process.Relay) error) (err error) {
+	if err := r.DropSlot(ctx); err != nil {
 		return err
 	}
-	relay, err := r.start(ctx, settings)
+	relay, err := r.Start(ctx, settings)
 	if err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (r *usageRig) probing(ctx context.Context, name string, f func() error) err
 	go func() {
 		for wait.For(probing, 20*time.Millisecond) == nil {
 			n := r.inserted.Add(1)
-			if _, err := r.pool.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, fmt.Sprint(r.run, name, n)); err != nil {
+			if _, err := r.Pool.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, fmt.Sprint(r.Prefix, name, n)); err != nil {
 				ended <- fmt.Errorf("insert usage: %w", err)
 				return
 			}
@@ -100,30 +101,30 @@ func (r *usageRig) probing(ctx context.Context, name string, f func() error) err
 }
 
 // lag returns how long the probes of a name took from their commit to that of the cut that counted them.
-func (r *usageRig) lag(ctx context.Context, name string) (Distribution, error) {
-	rows, err := r.pool.Query(ctx, `
+func (r *usageRig) lag(ctx context.Context, name string) (measure.Distribution, error) {
+	rows, err := r.Pool.Query(ctx, `
 SELECT extract(epoch FROM pg_xact_commit_timestamp(w.xmin) - pg_xact_commit_timestamp(u.xmin))::float8
   FROM weir.usage u
   JOIN weir.windows w USING (tenant_key, meter)
- WHERE u.meter = 'probe' AND starts_with(tenant_key, $1)`, r.run+name)
+ WHERE u.meter = 'probe' AND starts_with(tenant_key, $1)`, r.Prefix+name)
 	if err != nil {
-		return Distribution{}, fmt.Errorf("read commit times: %w", err)
+		return measure.Distribution{}, fmt.Errorf("read commit times: %w", err)
 	}
-	h := newHistogram()
+	h := measure.NewHistogram()
 	var seconds float64
 	_, err = pgx.ForEachRow(rows, []any{&seconds}, func() error {
-		h.add(time.Duration(seconds * float64(time.Second)))
+		h.Add(time.Duration(seconds * float64(time.Second)))
 		return nil
 	})
-	return h.summary(), err
+	return h.Summary(), err
 }
 
 // billSeries inserts usage of n tenants whose windows are over, and returns the most memory that a relay needs to count
 // and bill it.
 func (r *usageRig) billSeries(ctx context.Context, n int) (memory int64, err error) {
-	r.step(fmt.Sprintf("billing %d series at once", n))
+	r.Step(fmt.Sprintf("billing %d series at once", n))
 	err = r.whileCounting(ctx, usageRelay, func(relay *process.Relay) error {
-		_, err := r.pool.Exec(ctx, `
+		_, err := r.Pool.Exec(ctx, `
 INSERT INTO weir.usage (tenant_key, meter, at)
 SELECT 'series ' || i, 'series', now() - interval '2 hours' FROM generate_series(1, $1) i`, n)
 		if err != nil {
@@ -142,8 +143,8 @@ SELECT 'series ' || i, 'series', now() - interval '2 hours' FROM generate_series
 
 // audit returns how many rows the windows contain, and the meters whose windows differ from their rows.
 func (r *usageRig) audit(ctx context.Context) (counted int64, drifts []string, err error) {
-	r.step("comparing the windows with the rows")
-	err = r.pool.QueryRow(ctx, `
+	r.Step("comparing the windows with the rows")
+	err = r.Pool.QueryRow(ctx, `
 SELECT coalesce(sum(w.rows), 0)::bigint,
        coalesce(array_agg(meter) FILTER (WHERE (u.rows, u.value) IS DISTINCT FROM (w.rows, w.value)), '{}')
   FROM (SELECT meter, count(*)::numeric AS rows, sum(value) AS value FROM weir.usage GROUP BY 1) u

@@ -7,11 +7,13 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // DatabasesOptions set the size of MeasureDatabases.
 type DatabasesOptions struct {
-	Options
+	measure.Options
 	Databases int
 	Rate      float64 // items a second, over all databases
 	Backlog   int     // items, over all databases
@@ -22,7 +24,7 @@ type DatabasesOptions struct {
 
 // Databases compares a relay that serves many databases with one that serves a single one.
 type Databases struct {
-	Paced
+	measure.Paced
 	Databases int     `json:"databases"`
 	Rate      float64 `json:"items_per_second"`
 	Streaming Further `json:"streaming"` // each database has a server of its own
@@ -75,18 +77,18 @@ func MeasureDatabases(ctx context.Context, o DatabasesOptions) (_ *Databases, er
 }
 
 func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Further, err error) {
-	provider, err := serve(0)
+	provider, err := measure.Serve(0)
 	if err != nil {
 		return f, err
 	}
-	defer provider.close()
-	o.Log = lockedWriter{mu: new(sync.Mutex), to: o.Log}
+	defer provider.Close()
+	o.Log = measure.LockedWriter{Mu: new(sync.Mutex), To: o.Log}
 	var both [2]*farm
 	for i, n := range []int{1, o.Databases} {
 		o.Progress(fmt.Sprintf("preparing databases: %d", n))
 		both[i] = &farm{}
 		defer func() { err = errors.Join(err, both[i].close()) }()
-		if err := both[i].start(ctx, o.Options, n, poll, provider.address); err != nil {
+		if err := both[i].start(ctx, o.Options, n, poll, provider.Address); err != nil {
 			return f, err
 		}
 		if _, err := both[i].deliver(ctx, o.Rate, 10*n, 1); err != nil {
@@ -134,13 +136,13 @@ func (d *Databases) Rows() (rows [][]string) {
 	for i, f := range []Further{d.Streaming, d.Polling} {
 		rows = append(rows,
 			[]string{[]string{"a server for each, streaming", "one server, polling"}[i]},
-			[]string{"  a further idle database: memory", fmt.Sprintf("%.2f MiB", float64(f.Memory)/(1<<20)), goal("≤", furtherMemory>>20, f.Memory <= furtherMemory)},
-			[]string{"  connections: mean, most", fmt.Sprintf("%.2f, %.2f", f.Connections, f.MostConnections), goal("≤", furtherConnections, f.MostConnections <= furtherConnections)},
+			[]string{"  a further idle database: memory", fmt.Sprintf("%.2f MiB", float64(f.Memory)/(1<<20)), measure.GoalWords("≤", furtherMemory>>20, f.Memory <= furtherMemory)},
+			[]string{"  connections: mean, most", fmt.Sprintf("%.2f, %.2f", f.Connections, f.MostConnections), measure.GoalWords("≤", furtherConnections, f.MostConnections <= furtherConnections)},
 			[]string{"  CPU of the relay and Postgres", fmt.Sprintf("%.0f µs/s", f.IdleCPU)})
 		for _, l := range f.Loads {
-			cpu := ratio(l.Many, l.One)
+			cpu := measure.Ratio(l.Many, l.One)
 			rows = append(rows, []string{fmt.Sprintf("  CPU an item, %s: 1 database, %d", l.Name, d.Databases),
-				fmt.Sprintf("%.0f µs, %.0f µs: %.2f", l.One, l.Many, cpu), goal("≤", furtherCPU, cpu <= furtherCPU)})
+				fmt.Sprintf("%.0f µs, %.0f µs: %.2f", l.One, l.Many, cpu), measure.GoalWords("≤", furtherCPU, cpu <= furtherCPU)})
 		}
 	}
 	return rows

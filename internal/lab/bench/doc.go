@@ -1,4 +1,4 @@
-// Package bench measures weir as people run it: `weir run` as a separate process, against a real Postgres.
+// Package bench has the benchmarks for weir's developers, on the rig of package measure. The program in folder cmd runs them.
 //
 // Figures depend on the machine, so none stands alone. Each measurement has a reference, the least that could do the
 // job, measured in the same run, in turns with weir:
@@ -11,14 +11,8 @@
 //	hotkey    limits   a burst at the lane's limits, and from a bare HTTP client; a bulk's INSERT, and a bare WAL reader
 //	idle      nothing  an idle relay should send no statements
 //	databases one      a relay with a single database
-//	years     a year   the pages that an idle relay reads, with a tenth of the history
 //	company   a tenth  each job of a relay that weir init has set up, with a tenth of the customers
-//	memory    nothing  a relay's memory should not depend on the backlog
 //	usage     alone    producers of raw usage while nobody counts it, and a bare GROUP BY over the same rows
-//	soak      nothing  a load over time: what was lost, what was billed twice
-//
-// Producers are an open loop: each item has its intended time, and late ones count too. The sandbox decides when a
-// request arrived, and Postgres when a transaction committed. Both run on this machine, so they share a clock.
 //
 // # Method
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // MeasureDrain measures how fast backlogs drain, in turns with weir and with the bare SQL statements (the ceiling).
@@ -19,15 +20,15 @@ func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
+	defer func() { err = errors.Join(err, r.Close()) }()
 	d := &Drain{Items: o.Items, Rounds: o.Rounds, Settled: o.Prefill, Stream: !o.NoSlot, Goal: drainGoal}
-	ceiling, weir := tab{server: r.server}, tab{server: r.server}
+	ceiling, weir := measure.Tab{Server: r.Server}, measure.Tab{Server: r.Server}
 	lane := nullLane()
 	if o.Kafka != "" {
 		lane = kafkaLane(o.Kafka)
 	}
 	if o.Ordered {
-		d.Ordered, d.Goal, r.orderKey = true, orderedGoal, "one"
+		d.Ordered, d.Goal, r.OrderKey = true, orderedGoal, "one"
 	}
 	for round := range o.Rounds {
 		turns := []func() error{
@@ -48,13 +49,13 @@ func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 			}
 		}
 	}
-	d.finish(ceiling.expense(), weir.expense())
-	return d, r.dropSlot(ctx)
+	d.finish(ceiling.Expense(), weir.Expense())
+	return d, r.DropSlot(ctx)
 }
 
 // DrainOptions set how much is drained.
 type DrainOptions struct {
-	Options
+	measure.Options
 	Items   int    // of each backlog
 	Rounds  int    // backlogs that the ceiling and weir each drain
 	NoSlot  bool   // run weir without the stream
@@ -82,10 +83,10 @@ type Drain struct {
 	ReadAfter []float64 `json:"read_after_seconds,omitempty"`
 	// CPU is the processor time of all processes for each item, until then. Other load on the machine affects it less
 	// than the rates.
-	CPU            CPURatio `json:"cpu"`
-	CeilingExpense Expense  `json:"ceiling_expense"`
-	WeirExpense    Expense  `json:"weir_expense"`
-	WAL            WALRatio `json:"wal"`
+	CPU            CPURatio        `json:"cpu"`
+	CeilingExpense measure.Expense `json:"ceiling_expense"`
+	WeirExpense    measure.Expense `json:"weir_expense"`
+	WAL            WALRatio        `json:"wal"`
 }
 
 // CPURatio compares the processor time for each item, in microseconds: Postgres with the reference's client, and
@@ -109,14 +110,14 @@ const (
 	walGoal     = 1.1
 )
 
-func (d *Drain) finish(ceiling, weir Expense) {
+func (d *Drain) finish(ceiling, weir measure.Expense) {
 	d.CeilingExpense, d.WeirExpense = ceiling, weir
 	d.Ceiling, d.Weir = median(d.CeilingRates), median(d.WeirRates)
-	d.Ratio = ratio(d.Weir, d.Ceiling)
+	d.Ratio = measure.Ratio(d.Weir, d.Ceiling)
 	d.Met = d.Ratio >= d.Goal
-	d.WAL = WALRatio{Ratio: ratio(weir.WALBytes, ceiling.WALBytes), Goal: walGoal}
+	d.WAL = WALRatio{Ratio: measure.Ratio(weir.WALBytes, ceiling.WALBytes), Goal: walGoal}
 	d.WAL.Met = d.WAL.Ratio <= d.WAL.Goal
-	d.CPU = CPURatio{Ceiling: ceiling.CPUPerItem, Weir: weir.CPUPerItem, Ratio: ratio(weir.CPUPerItem, ceiling.CPUPerItem)}
+	d.CPU = CPURatio{Ceiling: ceiling.CPUPerItem, Weir: weir.CPUPerItem, Ratio: measure.Ratio(weir.CPUPerItem, ceiling.CPUPerItem)}
 }
 
 func median(v []float64) float64 {
@@ -128,56 +129,56 @@ func median(v []float64) float64 {
 }
 
 // backlog enqueues n items, and begins to count what draining them costs.
-func (r *rig) backlog(ctx context.Context, spent *tab, lane, name string, n int) error {
-	if err := spent.on(ctx); err != nil {
+func (r *rig) backlog(ctx context.Context, spent *measure.Tab, lane, name string, n int) error {
+	if err := spent.On(ctx); err != nil {
 		return err
 	}
-	if err := r.enqueue(ctx, lane, name, n); err != nil {
+	if err := r.Enqueue(ctx, lane, name, n); err != nil {
 		return err
 	}
-	if err := r.vacuum(ctx); err != nil {
+	if err := r.Vacuum(ctx); err != nil {
 		return err
 	}
-	return spent.work(ctx)
+	return spent.Work(ctx)
 }
 
 // ceilingTurn drains a backlog with the bare statements.
-func (r *rig) ceilingTurn(ctx context.Context, d *Drain, spent *tab, round int) error {
-	r.step(fmt.Sprintf("round %d: the ceiling", round))
+func (r *rig) ceilingTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int) error {
+	r.Step(fmt.Sprintf("round %d: the ceiling", round))
 	c, err := r.openCeiling(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.close(ctx)
-	if err := r.backlog(ctx, spent, referenceLane, fmt.Sprint("ceiling", round), d.Items); err != nil {
+	if err := r.backlog(ctx, spent, measure.ReferenceLane, fmt.Sprint("ceiling", round), d.Items); err != nil {
 		return err
 	}
 	before := process.OwnCPU()
 	if err := c.run(ctx); err != nil {
 		return err
 	}
-	spent.relayed(process.Cost{CPU: before}, process.Cost{CPU: process.OwnCPU()})
+	spent.Relayed(process.Cost{CPU: before}, process.Cost{CPU: process.OwnCPU()})
 	c.close(ctx)
-	rate, err := r.drainedAt(ctx, referenceLane, d.Items)
+	rate, err := r.drainedAt(ctx, measure.ReferenceLane, d.Items)
 	if err != nil {
 		return err
 	}
 	d.CeilingRates = append(d.CeilingRates, rate)
-	return spent.off(ctx, d.Items)
+	return spent.Off(ctx, d.Items)
 }
 
 // weirTurn starts a relay on a backlog, as after a downtime.
-func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int, name, lane string, rates *[]float64) (err error) {
-	r.step(fmt.Sprintf("round %d: %s", round, name))
+func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int, name, lane string, rates *[]float64) (err error) {
+	r.Step(fmt.Sprintf("round %d: %s", round, name))
 	if d.Stream {
 		if err := r.catchUp(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.backlog(ctx, spent, weirLane, fmt.Sprint(name, round), d.Items); err != nil {
+	if err := r.backlog(ctx, spent, measure.WeirLane, fmt.Sprint(name, round), d.Items); err != nil {
 		return err
 	}
-	relay, err := r.launch(ctx, relay{lane: lane, noSlot: !d.Stream})
+	relay, err := r.Launch(ctx, measure.RelaySettings{Lane: lane, NoSlot: !d.Stream})
 	if err != nil {
 		return err
 	}
@@ -196,16 +197,16 @@ func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *tab, round int, nam
 	if err != nil {
 		return err
 	}
-	spent.relayed(process.Cost{}, cost)
+	spent.Relayed(process.Cost{}, cost)
 	if err := relay.Stop(); err != nil {
 		return err
 	}
-	rate, err := r.drainedAt(ctx, weirLane, d.Items)
+	rate, err := r.drainedAt(ctx, measure.WeirLane, d.Items)
 	if err != nil {
 		return err
 	}
 	*rates = append(*rates, rate)
-	return spent.off(ctx, d.Items)
+	return spent.Off(ctx, d.Items)
 }
 
 // drained waits until a relay has accepted n items. It checks rarely: a check costs the relay more than a hundred items
@@ -228,7 +229,7 @@ func (r *rig) drained(ctx context.Context, relay *process.Relay, n int) error {
 func (r *rig) drainedAt(ctx context.Context, lane string, n int) (float64, error) {
 	var settled int
 	var seconds float64
-	err := r.pool.QueryRow(ctx, `
+	err := r.Pool.QueryRow(ctx, `
 SELECT count(accepted_at), extract(epoch FROM max(accepted_at) - min(first_attempt_at))::float8
   FROM (SELECT * FROM weir.deliveries WHERE exporter = $1 ORDER BY id DESC LIMIT $2) d`, lane, n).Scan(&settled, &seconds)
 	switch {
@@ -246,11 +247,11 @@ SELECT count(accepted_at), extract(epoch FROM max(accepted_at) - min(first_attem
 // reference, and what a slot reads again since the server last recorded its running transactions. Creating a slot makes
 // the server record them.
 func (r *rig) catchUp(ctx context.Context) error {
-	_, err := r.pool.Exec(ctx, `SELECT pg_drop_replication_slot((pg_create_logical_replication_slot($1, 'pgoutput')).slot_name)`, slot+"_mark")
+	_, err := r.Pool.Exec(ctx, `SELECT pg_drop_replication_slot((pg_create_logical_replication_slot($1, 'pgoutput')).slot_name)`, measure.Slot+"_mark")
 	if err != nil {
 		return fmt.Errorf("make the server record its running transactions: %w", err)
 	}
-	relay, err := r.start(ctx, relay{lane: nullLane()})
+	relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane()})
 	if err != nil {
 		return err
 	}
@@ -265,7 +266,7 @@ func (r *rig) catchUp(ctx context.Context) error {
 func (r *rig) read(ctx context.Context, relay *process.Relay) (after time.Duration, err error) {
 	var accepted int
 	var last time.Time
-	err = r.pool.QueryRow(ctx, `
+	err = r.Pool.QueryRow(ctx, `
 SELECT count(*), coalesce(max(accepted_at), now()) FROM weir.deliveries WHERE state = 'accepted'`).Scan(&accepted, &last)
 	if err != nil {
 		return 0, fmt.Errorf("count what was accepted: %w", err)

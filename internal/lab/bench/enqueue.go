@@ -11,12 +11,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/outbox"
 )
 
 // EnqueueOptions set what an enqueue is measured with.
 type EnqueueOptions struct {
-	Options
+	measure.Options
 	Items  int // transactions in a turn
 	Bulk   int // rows of the one statement in a bulk's turn
 	Rounds int
@@ -86,10 +87,10 @@ SELECT md5($1 || ':' || g)::uuid, '00000000-0000-0000-0000-000000000001', 'usage
   FROM generate_series(1, $3::int) g`
 	weirBulk = `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 'bench', $1 || ':' || g, '` + weirLane + `', 'test', '1', $2
+SELECT 'bench', $1 || ':' || g, '` + measure.WeirLane + `', 'test', '1', $2
   FROM generate_series(1, $3::int) g
     ON CONFLICT DO NOTHING`
-	weirFunction = `SELECT weir.enqueue('bench', $1, 'test', '1', $2, exporter => '` + weirLane + `')`
+	weirFunction = `SELECT weir.enqueue('bench', $1, 'test', '1', $2, exporter => '` + measure.WeirLane + `')`
 )
 
 // These are the other ways in. They take the same arguments.
@@ -106,7 +107,7 @@ SELECT $2::jsonb ->> 'customer', 'requests', $1 FROM generate_series(1, $3::int)
 func insertOne(table string) string {
 	return `
 INSERT INTO ` + table + ` (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-VALUES ('bench', $1, '` + weirLane + `', 'test', '1', $2)
+VALUES ('bench', $1, '` + measure.WeirLane + `', 'test', '1', $2)
     ON CONFLICT DO NOTHING`
 }
 
@@ -116,28 +117,28 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	if r.backend == 0 {
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if r.Backend == 0 {
 		return nil, errors.New("the server isn't on this machine, so its processes can't be measured: leave out the database for a private cluster")
 	}
-	conn, err := r.connect(ctx, nil)
+	conn, err := r.Connect(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close(ctx)
-	statements := []string{dropOutboxes, plainOutbox, highVolumeTableSQL("weir.bench_events"), bareOutbox}
+	statements := []string{dropOutboxes, plainOutbox, measure.HighVolumeTableSQL("weir.bench_events"), bareOutbox}
 	if _, err := conn.Exec(ctx, strings.Join(statements, ";")); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
 	defer func() {
-		_, dropped := r.pool.Exec(context.WithoutCancel(ctx), dropOutboxes)
+		_, dropped := r.Pool.Exec(context.WithoutCancel(ctx), dropOutboxes)
 		err = errors.Join(err, dropped)
 	}()
 
 	e := &Enqueue{Items: o.Items, Bulk: o.Bulk, Rounds: o.Rounds}
 	for _, group := range enqueuers(ctx, conn, o) {
-		r.step(fmt.Sprintf("items in a transaction: %d", group[0].rows))
-		ways, err := inTurns(conn, group, o.Rounds, fmt.Sprint(r.run, len(e.Ways), "/"))
+		r.Step(fmt.Sprintf("items in a transaction: %d", group[0].rows))
+		ways, err := inTurns(conn, group, o.Rounds, fmt.Sprint(r.Prefix, len(e.Ways), "/"))
 		if err != nil {
 			return nil, err
 		}
@@ -160,7 +161,7 @@ func inTurns(conn *pgx.Conn, ways []enqueuer, rounds int, run string) ([]Enqueue
 				}
 			}
 			if f := &figures[n]; round > 0 { // the first one only fills caches and prepares statements
-				f.plain, f.weir, f.ratios = append(f.plain, took[0]), append(f.weir, took[1]), append(f.ratios, ratio(took[1], took[0]))
+				f.plain, f.weir, f.ratios = append(f.plain, took[0]), append(f.weir, took[1]), append(f.ratios, measure.Ratio(took[1], took[0]))
 			}
 		}
 	}
@@ -196,7 +197,7 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) [][]enqueu
 	enqueue := func(name string, payload json.RawMessage) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 			_, err := outbox.Enqueue(ctx, tx, outbox.Item{
-				TenantKey: "bench", SubjectRef: name, Exporter: weirLane, Mode: "test", MappingVersion: "1", Payload: payload,
+				TenantKey: "bench", SubjectRef: name, Exporter: measure.WeirLane, Mode: "test", MappingVersion: "1", Payload: payload,
 			})
 			return err
 		})
@@ -229,7 +230,7 @@ func (w enqueuer) turn(conn *pgx.Conn, side int, name string) (float64, error) {
 		}
 	}
 	after, err := process.ThreadCPU(pid)
-	return ratio(float64((after - before).Microseconds()), float64(w.transactions*w.rows)), err
+	return measure.Ratio(float64((after - before).Microseconds()), float64(w.transactions*w.rows)), err
 }
 
 // Rows returns the report as a table.

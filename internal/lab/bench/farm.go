@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -29,7 +30,7 @@ type farm struct {
 }
 
 // start makes n databases: on one server if they are polled, and otherwise on a server each.
-func (f *farm) start(ctx context.Context, o Options, n int, poll bool, provider string) (err error) {
+func (f *farm) start(ctx context.Context, o measure.Options, n int, poll bool, provider string) (err error) {
 	if f.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
 		return err
 	}
@@ -38,7 +39,7 @@ func (f *farm) start(ctx context.Context, o Options, n int, poll bool, provider 
 		return err
 	}
 	text := fmt.Sprintf("http: {listen: %q}\nusage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[2]s:\n    %s\ndatabases:\n",
-		listen, weirLane, strings.ReplaceAll(stripeLane(provider, 64), "\n", "\n    "))
+		listen, measure.WeirLane, strings.ReplaceAll(measure.StripeLane(provider, 64), "\n", "\n    "))
 	for i := range n {
 		if i == 0 || !poll {
 			if err := f.addServer(ctx, o, n); err != nil {
@@ -53,7 +54,7 @@ func (f *farm) start(ctx context.Context, o Options, n int, poll bool, provider 
 		if err := migrations.Up(ctx, url); err != nil {
 			return err
 		}
-		pool, err := connect.Open(ctx, url, producers, map[string]string{"application_name": applicationName})
+		pool, err := connect.Open(ctx, url, measure.Producers, map[string]string{"application_name": measure.ApplicationName})
 		if err != nil {
 			return err
 		}
@@ -68,7 +69,7 @@ func (f *farm) start(ctx context.Context, o Options, n int, poll bool, provider 
 	return err
 }
 
-func (f *farm) addServer(ctx context.Context, o Options, databases int) error {
+func (f *farm) addServer(ctx context.Context, o measure.Options, databases int) error {
 	settings := map[string]string{"max_connections": fmt.Sprint(100 + 12*databases), "checkpoint_timeout": "1h"}
 	settings["wal_init_zero"] = "off" // or a turn would pay for 16 MB of log in each server that happens to begin a file
 	maps.Copy(settings, o.Settings)
@@ -77,7 +78,7 @@ func (f *farm) addServer(ctx context.Context, o Options, databases int) error {
 		return err
 	}
 	f.servers = append(f.servers, server)
-	pool, err := connect.Open(ctx, server.URL("postgres"), 1, map[string]string{"application_name": applicationName})
+	pool, err := connect.Open(ctx, server.URL("postgres"), 1, map[string]string{"application_name": measure.ApplicationName})
 	if err != nil {
 		return err
 	}
@@ -115,10 +116,10 @@ func (f *farm) deliver(ctx context.Context, rate float64, n, together int) (time
 		return 0, err
 	}
 	name := rand.Text()
-	_, err = pace(ctx, rate, n, together, func(ctx context.Context, from, to int64, due time.Time) error {
+	_, err = measure.Pace(ctx, rate, n, together, func(ctx context.Context, from, to int64, due time.Time) error {
 		i := int(from) / together % len(f.pools)
 		insert := strings.Replace(insertSome, "'cus_'", fmt.Sprintf("'cus_%d_'", i), 1)
-		_, err := f.pools[i].Exec(ctx, insert, name, weirLane, from, to, due.Unix(), customers)
+		_, err := f.pools[i].Exec(ctx, insert, name, measure.WeirLane, from, to, due.Unix(), customers)
 		return err
 	})
 	for _, pool := range f.pools {
@@ -126,7 +127,7 @@ func (f *farm) deliver(ctx context.Context, rate float64, n, together int) (time
 			break
 		}
 		err = f.relay.Await(ctx, func() (done bool, _ error) {
-			err := pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1)`, weirLane).Scan(&done)
+			err := pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1)`, measure.WeirLane).Scan(&done)
 			return done, err
 		})
 	}
@@ -182,7 +183,7 @@ func (f *farm) connections(ctx context.Context) (all float64, _ error) {
 	for _, pool := range f.first {
 		var n float64
 		err := pool.QueryRow(ctx, `
-SELECT count(*) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender') AND application_name <> $1`, applicationName).Scan(&n)
+SELECT count(*) FROM pg_stat_activity WHERE backend_type IN ('client backend', 'walsender') AND application_name <> $1`, measure.ApplicationName).Scan(&n)
 		if err != nil {
 			return 0, err
 		}

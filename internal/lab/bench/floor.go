@@ -15,26 +15,27 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	prototype "github.com/weir-relay/weir/internal/lab/floor"
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/machine"
 )
 
 // floorTurn delivers with package floor, from its own table and without a relay.
 func (m *latencies) floorTurn(ctx context.Context, name string) (err error) {
-	m.step("turn " + name + ": the floor")
+	m.Step("turn " + name + ": the floor")
 	for _, sql := range []string{prototype.Drop, prototype.Bare.Create} { // a run that was killed has left its table
-		if _, err := m.pool.Exec(ctx, sql); err != nil {
+		if _, err := m.Pool.Exec(ctx, sql); err != nil {
 			return fmt.Errorf("create the floor's table: %w", err)
 		}
 	}
 	defer func() {
-		_, dropped := m.pool.Exec(context.WithoutCancel(ctx), prototype.Drop)
+		_, dropped := m.Pool.Exec(context.WithoutCancel(ctx), prototype.Drop)
 		err = errors.Join(err, dropped)
 	}()
-	f := floor{client: &http.Client{}, target: "http://" + m.provider.address + "/v1/billing/meter_events"}
+	f := floor{client: &http.Client{}, target: "http://" + m.provider.Address + "/v1/billing/meter_events"}
 	defer f.client.CloseIdleConnections()
 	running, stop := context.WithCancelCause(ctx)
 	var ran sync.WaitGroup
-	ran.Go(func() { stop(prototype.Bare.Run(running, m.url, f.deliver)) })
+	ran.Go(func() { stop(prototype.Bare.Run(running, m.URL, f.deliver)) })
 	err = m.floorLoads(running, name)
 	if running.Err() != nil {
 		err = fmt.Errorf("the floor: %w", context.Cause(running))
@@ -55,34 +56,34 @@ func (m *latencies) floorLoads(ctx context.Context, name string) error {
 	if err := m.floorLoad(ctx, name+":warm", warmUp); err != nil {
 		return err
 	}
-	if err := m.floor.spent.on(ctx); err != nil {
+	if err := m.floor.spent.On(ctx); err != nil {
 		return err
 	}
 	if err := m.floorLoad(ctx, name, m.items()); err != nil {
 		return err
 	}
-	return m.floor.spent.off(ctx, m.items())
+	return m.floor.spent.Off(ctx, m.items())
 }
 
 // floorLoad commits n items, and waits until the floor has settled them. A payload is only the item's identifier.
 func (m *latencies) floorLoad(ctx context.Context, name string, n int) error {
-	p, err := pace(ctx, m.options.Rate, n, 1, func(ctx context.Context, i, _ int64, _ time.Time) error {
-		_, err := m.pool.Exec(ctx, `INSERT INTO weir_floor.items (payload) VALUES (to_jsonb($1::text))`, fmt.Sprint(m.run, name, ":", i))
+	p, err := measure.Pace(ctx, m.options.Rate, n, 1, func(ctx context.Context, i, _ int64, _ time.Time) error {
+		_, err := m.Pool.Exec(ctx, `INSERT INTO weir_floor.items (payload) VALUES (to_jsonb($1::text))`, fmt.Sprint(m.Prefix, name, ":", i))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	m.late = max(m.late, p.late)
+	m.late = max(m.late, p.Late)
 	return wait.Until(ctx, 20*time.Millisecond, func() (done bool, err error) {
-		err = m.pool.QueryRow(ctx, `SELECT bool_and(done) FROM weir_floor.items`).Scan(&done)
+		err = m.Pool.QueryRow(ctx, `SELECT bool_and(done) FROM weir_floor.items`).Scan(&done)
 		return done, err
 	})
 }
 
 // floorArrivals is arrivals for the floor's items.
-func (m *latencies) floorArrivals(ctx context.Context) (all []arrival, _ error) {
-	rows, err := m.pool.Query(ctx, `
+func (m *latencies) floorArrivals(ctx context.Context) (all []measure.Arrival, _ error) {
+	rows, err := m.Pool.Query(ctx, `
 SELECT payload #>> '{}', pg_xact_commit_timestamp(inserted_by::xid), claimed_at
   FROM weir_floor.items
  WHERE id > $1`, warmUp)
@@ -90,7 +91,7 @@ SELECT payload #>> '{}', pg_xact_commit_timestamp(inserted_by::xid), claimed_at
 	var commit, claimed time.Time
 	err = fetch.Of("read commit times", rows, err).Each([]any{&identifier, &commit, &claimed}, func() error {
 		entry, _ := m.provider.Entry(identifier)
-		all = append(all, arrival{claimed: claimed.Sub(commit), arrived: entry.FirstReceived.Sub(commit), billed: entry.Billed})
+		all = append(all, measure.Arrival{Claimed: claimed.Sub(commit), Arrived: entry.FirstReceived.Sub(commit), Billed: entry.Billed})
 		return nil
 	})
 	return all, err
@@ -123,7 +124,7 @@ func (f *floor) send(ctx context.Context, identifier, customer string) error {
 	if err != nil {
 		return err
 	}
-	request.Header.Set("Authorization", "Bearer "+secretKey)
+	request.Header.Set("Authorization", "Bearer "+measure.SecretKey)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	response, err := f.client.Do(request)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -18,10 +19,10 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
+	defer func() { err = errors.Join(err, r.Close()) }()
 	m := &heating{rig: r, options: o, heats: make([]heat, len(hotCases))}
 	for i := range m.heats {
-		m.heats[i].all = newHistogram()
+		m.heats[i].all = measure.NewHistogram()
 	}
 	k := &HotKey{Rate: o.Rate, Bulk: o.Bulk, Rounds: o.Rounds, Goal: hotGoal, Met: true}
 	if k.Bursts, err = m.bursts(ctx); err != nil {
@@ -43,7 +44,7 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 		k.Met = k.Met && b.Ratio <= k.Goal.Behind
 	}
 	if o.Slice == 0 {
-		return k, r.dropSlot(ctx)
+		return k, r.DropSlot(ctx)
 	}
 	for round := range o.Rounds {
 		for i := range hotCases {
@@ -53,12 +54,12 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 		}
 	}
 	m.report(k)
-	return k, r.dropSlot(ctx)
+	return k, r.DropSlot(ctx)
 }
 
 // HotKeyOptions set how much a few customers report at once.
 type HotKeyOptions struct {
-	Options
+	measure.Options
 	Rate   float64       // items a second of all other customers
 	Bulk   int           // items that each hot customer reports at once
 	Rounds int           // turns of each case
@@ -70,7 +71,7 @@ type HotKeyOptions struct {
 
 // HotKey is how bulk reports affect the customers themselves and others.
 type HotKey struct {
-	Paced
+	measure.Paced
 	Rate   float64     `json:"rate"`
 	Bulk   int         `json:"bulk"`
 	Rounds int         `json:"rounds"`
@@ -88,7 +89,7 @@ type HotCase struct {
 	Latency float64 `json:"call_ms"`
 	Hot     int     `json:"hot"`
 	// Others is from the commit to that of the acceptance, for the other customers' items, over all turns.
-	Others Distribution `json:"others_accepted"`
+	Others measure.Distribution `json:"others_accepted"`
 	// First is the longest time for another customer's item that is reported right after the bulk.
 	First float64 `json:"first_ms"`
 	// P99 is the median of the rounds' ratios to the same round's turn without hot customers.
@@ -120,7 +121,7 @@ var hotCases = []struct {
 
 // heat collects the results of a case's turns.
 type heat struct {
-	all         histogram
+	all         measure.Histogram
 	p99         []float64 // by round
 	hot, single []float64 // items a second, by round
 	waiting     int
@@ -138,14 +139,14 @@ type heating struct {
 func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	c, h := hotCases[which], &m.heats[which]
 	name := fmt.Sprintf("%d.%d", round, which)
-	m.step(fmt.Sprintf("turn %s: calls of %v, %d hot customers", name, c.latency, c.hot))
-	provider, err := serve(c.latency)
+	m.Step(fmt.Sprintf("turn %s: calls of %v, %d hot customers", name, c.latency, c.hot))
+	provider, err := measure.Serve(c.latency)
 	if err != nil {
 		return err
 	}
-	defer provider.close()
-	lane := fmt.Sprintf("%s_hot_%d_%d", weirLane, round, which)
-	relay, err := m.start(ctx, relay{name: lane, lane: stripeLane(provider.address, 64)})
+	defer provider.Close()
+	lane := fmt.Sprintf("%s_hot_%d_%d", measure.WeirLane, round, which)
+	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(provider.Address, 64)})
 	if err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	if err != nil {
 		return err
 	}
-	m.late = max(m.late, p.late)
+	m.late = max(m.late, p.Late)
 	h.single = append(h.single, calls)
 	if c.hot > 0 {
 		h.hot = append(h.hot, float64(after-before)/ended.Sub(began).Seconds()/float64(c.hot))
@@ -186,17 +187,17 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 		return err
 	}
 	h.waiting += waiting
-	others := newHistogram()
+	others := measure.NewHistogram()
 	if err := m.acceptedAfter(ctx, provider, name, "", others, h.all); err != nil {
 		return err
 	}
-	h.p99 = append(h.p99, others.summary().P99)
+	h.p99 = append(h.p99, others.Summary().P99)
 	return nil
 }
 
 // sentOf returns how many items of a lane's hot customers are accepted, and when that was measured.
 func (m *heating) sentOf(ctx context.Context, lane string) (n int, at time.Time, err error) {
-	err = m.pool.QueryRow(ctx, `
+	err = m.Pool.QueryRow(ctx, `
 SELECT count(*) FILTER (WHERE d.state = 'accepted'), clock_timestamp()
   FROM weir.deliveries d
   JOIN weir.outbox o USING (id)
@@ -207,12 +208,12 @@ SELECT count(*) FILTER (WHERE d.state = 'accepted'), clock_timestamp()
 
 // single makes one call at a time for a separate customer, with the floor's bare client, until the returned function is
 // called: that returns the calls a second.
-func (m *heating) single(p *provider) (stop func() float64) {
+func (m *heating) single(p *measure.Provider) (stop func() float64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	calls, began := 0, time.Now()
 	done.Go(func() {
-		f := floor{client: &http.Client{}, target: "http://" + p.address + "/v1/billing/meter_events"}
+		f := floor{client: &http.Client{}, target: "http://" + p.Address + "/v1/billing/meter_events"}
 		for {
 			it := machine.Item{}
 			binary.BigEndian.PutUint64(it.Identity[:], uint64(calls))
@@ -231,18 +232,18 @@ func (m *heating) single(p *provider) (stop func() float64) {
 }
 
 func (m *heating) report(k *HotKey) {
-	k.Late = ms(m.late)
+	k.Late = measure.Milliseconds(m.late)
 	reference := 0
 	for i, c := range hotCases {
 		h := &m.heats[i]
-		found := HotCase{Latency: ms(c.latency), Hot: c.hot, Others: h.all.summary(), Single: median(h.single), Waiting: h.waiting, First: ms(h.first)}
+		found := HotCase{Latency: measure.Milliseconds(c.latency), Hot: c.hot, Others: h.all.Summary(), Single: median(h.single), Waiting: h.waiting, First: measure.Milliseconds(h.first)}
 		if c.hot == 0 {
 			reference = i
 		} else {
 			var p99, share []float64
 			for round := range h.p99 {
-				p99 = append(p99, ratio(h.p99[round], m.heats[reference].p99[round]))
-				share = append(share, ratio(h.hot[round], h.single[round]))
+				p99 = append(p99, measure.Ratio(h.p99[round], m.heats[reference].p99[round]))
+				share = append(share, measure.Ratio(h.hot[round], h.single[round]))
 			}
 			found.P99, found.Share, found.Throughput = median(p99), median(share), median(h.hot)
 			k.Met = k.Met && found.P99 <= k.Goal.P99 && found.Share >= k.Goal.Share && found.Waiting == 0

@@ -12,11 +12,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // IdleOptions set how long each case is watched, and how the relays differ from the guide's.
 type IdleOptions struct {
-	Options
+	measure.Options
 	Duration time.Duration
 	// Pooler puts a PgBouncer in transaction mode before the server. All figures are still what reaches the server.
 	Pooler bool
@@ -26,34 +27,34 @@ type IdleOptions struct {
 
 // Idle is what the guide's two relays cost while they have nothing to do.
 type Idle struct {
-	Paced
+	measure.Paced
 	Seconds float64 `json:"seconds"`
 	// Cases are: nothing happens, the application writes to other tables, and the relays have no stream.
 	Cases []IdleCase `json:"cases"`
 	// Latency is from an item's commit to its request, while the followed table gets rows. LoadErrors are the ERRORs in
 	// the server's log meanwhile.
-	Latency    Distribution `json:"latency"`
-	LoadErrors int          `json:"errors_under_load"`
+	Latency    measure.Distribution `json:"latency"`
+	LoadErrors int                  `json:"errors_under_load"`
 
 	// The remaining fields are of the first case.
-	Checkpoint float64  `json:"checkpoint_per_minute"` // the checkpoint's own statements
-	Status     float64  `json:"status_per_minute"`     // checks of the slot, the oldest open item and the items that need attention
-	Other      float64  `json:"other_per_minute"`
-	Others     []string `json:"others"` // the texts of the latter
-	Goal       float64  `json:"goal"`   // of all statements a minute
-	Met        bool     `json:"met"`    // that goal and all others
-	Expense    Expense  `json:"expense"`
+	Checkpoint float64         `json:"checkpoint_per_minute"` // the checkpoint's own statements
+	Status     float64         `json:"status_per_minute"`     // checks of the slot, the oldest open item and the items that need attention
+	Other      float64         `json:"other_per_minute"`
+	Others     []string        `json:"others"` // the texts of the latter
+	Goal       float64         `json:"goal"`   // of all statements a minute
+	Met        bool            `json:"met"`    // that goal and all others
+	Expense    measure.Expense `json:"expense"`
 }
 
 // IdleCase is the cost of both relays together.
 type IdleCase struct {
-	Name        string  `json:"name"`
-	Statements  float64 `json:"statements_per_second"` // with each BEGIN and SET
-	Sent        float64 `json:"gb_a_month_to_postgres"`
-	Received    float64 `json:"gb_a_month_from_postgres"`
-	Connections int     `json:"connections"` // the most at a time
-	Errors      int     `json:"errors"`      // in the server's log
-	Expense     Expense `json:"expense"`
+	Name        string          `json:"name"`
+	Statements  float64         `json:"statements_per_second"` // with each BEGIN and SET
+	Sent        float64         `json:"gb_a_month_to_postgres"`
+	Received    float64         `json:"gb_a_month_from_postgres"`
+	Connections int             `json:"connections"` // the most at a time
+	Errors      int             `json:"errors"`      // in the server's log
+	Expense     measure.Expense `json:"expense"`
 
 	texts []string
 }
@@ -115,7 +116,7 @@ func MeasureIdle(ctx context.Context, o IdleOptions) (_ *Idle, err error) {
 
 // watchCases returns Idle.Cases. New relays first run for as long as a case lasts, so that their start doesn't count.
 func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleCase, _ error) {
-	if err := stage.Execute(ctx, p.url, newUsageSQL, flushAllSQL, `ALTER ROLE ALL SET log_statement = 'all'`); err != nil {
+	if err := stage.Execute(ctx, p.URL, newUsageSQL, flushAllSQL, `ALTER ROLE ALL SET log_statement = 'all'`); err != nil {
 		return nil, err
 	}
 	for _, c := range []struct {
@@ -128,7 +129,7 @@ func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleC
 		{name: "other tables are written", writes: newVisitSQL},
 		{name: "without the stream", restart: true},
 	} {
-		p.step(c.name)
+		p.Step(c.name)
 		if c.restart {
 			if err := p.restart(ctx, p.traffic.Addr().String(), c.streams); err != nil {
 				return nil, err
@@ -148,16 +149,16 @@ func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleC
 		found.Name = c.name
 		all = append(all, found)
 	}
-	return all, stage.Execute(ctx, p.url, `ALTER ROLE ALL RESET log_statement`)
+	return all, stage.Execute(ctx, p.URL, `ALTER ROLE ALL RESET log_statement`)
 }
 
 // write repeats a statement of the application.
 func (p *pair) write(ctx context.Context, sql string, lasts time.Duration) error {
 	commit := func(ctx context.Context, _, _ int64, _ time.Time) error {
-		_, err := p.pool.Exec(ctx, sql)
+		_, err := p.Pool.Exec(ctx, sql)
 		return err
 	}
-	_, err := pace(ctx, applicationRate, int(applicationRate*lasts.Seconds()), 1, commit)
+	_, err := measure.Pace(ctx, applicationRate, int(applicationRate*lasts.Seconds()), 1, commit)
 	return err
 }
 
@@ -167,11 +168,11 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	if err != nil {
 		return c, err
 	}
-	spent := tab{server: p.server}
-	if err := spent.on(ctx); err != nil {
+	spent := measure.Tab{Server: p.Server}
+	if err := spent.On(ctx); err != nil {
 		return c, err
 	}
-	log, err := openLog(p.cluster.Log())
+	log, err := openLog(p.Cluster.Log())
 	if err != nil {
 		return c, err
 	}
@@ -202,15 +203,15 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	if err != nil {
 		return c, err
 	}
-	spent.relayed(before, after)
-	err = spent.off(ctx, 0)
-	c.Expense = spent.expense()
+	spent.Relayed(before, after)
+	err = spent.Off(ctx, 0)
+	c.Expense = spent.Expense()
 	return c, err
 }
 
 // timeItems commits items while the followed table gets rows. The relays have no proxy, and no rate limit.
 func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) error {
-	p.step("items beside new usage")
+	p.Step("items beside new usage")
 	if err := p.restart(ctx, p.database.Host, true, "lanes.stripe.stripe.rate=-1"); err != nil {
 		return err
 	}
@@ -219,14 +220,14 @@ func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) e
 			return err
 		}
 		return p.relays[0].Await(ctx, func() (bool, error) {
-			open, err := p.openItems(ctx, "stripe")
+			open, err := p.OpenItems(ctx, "stripe")
 			return open == 0, err
 		})
 	}
 	if err := send("warm", warmUp); err != nil {
 		return err
 	}
-	log, err := openLog(p.cluster.Log())
+	log, err := openLog(p.Cluster.Log())
 	if err != nil {
 		return err
 	}
@@ -237,18 +238,18 @@ func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) e
 	if err := both.Wait(); err != nil {
 		return err
 	}
-	arrived, err := p.arrivals(ctx, p.stripe, "timed")
+	arrived, err := p.Arrivals(ctx, p.stripe, "timed")
 	if err != nil {
 		return err
 	}
-	times := newHistogram()
+	times := measure.NewHistogram()
 	for _, a := range arrived {
-		if a.billed == 0 {
+		if a.Billed == 0 {
 			return errors.New("an item never arrived")
 		}
-		times.add(a.arrived)
+		times.Add(a.Arrived)
 	}
-	into.Latency = times.summary()
+	into.Latency = times.Summary()
 	_, err = log.statements()
 	into.LoadErrors = log.errors
 	return err
@@ -290,7 +291,7 @@ func (i *Idle) Rows() [][]string {
 		return cells
 	}
 	atMost := func(most float64, name, format string, value func(IdleCase) float64) []string {
-		return append(row(name, format, value), goal("≤", most, value(i.Cases[0]) <= most))
+		return append(row(name, format, value), measure.GoalWords("≤", most, value(i.Cases[0]) <= most))
 	}
 	return [][]string{
 		append(head, "while nothing happens"),

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // way is one way to insert usage.
@@ -57,14 +58,14 @@ func (r *usageRig) ingest(ctx context.Context, w way, d time.Duration, limit flo
 	}
 	began := time.Now()
 	group, ctx := errgroup.WithContext(ctx)
-	for i := range producers {
+	for i := range measure.Producers {
 		group.Go(func() (err error) {
-			conn, err := r.connect(ctx, nil)
+			conn, err := r.Connect(ctx, nil)
 			if err != nil {
 				return err
 			}
 			defer func() { err = errors.Join(err, conn.Close(context.WithoutCancel(ctx))) }()
-			for at := i * customers / producers; time.Since(began) < d; at = (at + w.rows) % customers {
+			for at := i * customers / measure.Producers; time.Since(began) < d; at = (at + w.rows) % customers {
 				if err := w.write(ctx, conn, tenants[at:at+w.rows]); err != nil {
 					return fmt.Errorf("insert usage: %w", err)
 				}

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // LatencyOptions set the load.
 type LatencyOptions struct {
-	Options
+	measure.Options
 	Rate    float64       // items a second
 	Rounds  int           // turns of floor and weir each
 	Slice   time.Duration // length of a turn
@@ -23,29 +24,29 @@ type LatencyOptions struct {
 
 // Latency is how long a committed item takes.
 type Latency struct {
-	Paced
+	measure.Paced
 	Rate    float64 `json:"rate"`
 	Rounds  int     `json:"rounds"`
 	Settled int     `json:"settled_before"`
 	// Floor and Weir are from the commit to the arrival of the request at the provider.
-	Floor Distribution `json:"floor"`
-	Weir  Distribution `json:"weir"`
+	Floor measure.Distribution `json:"floor"`
+	Weir  measure.Distribution `json:"weir"`
 	// FloorClaimed and WeirClaimed are the first part of it, up to the execution of the claim.
-	FloorClaimed Distribution `json:"floor_claimed"`
-	WeirClaimed  Distribution `json:"weir_claimed"`
+	FloorClaimed measure.Distribution `json:"floor_claimed"`
+	WeirClaimed  measure.Distribution `json:"weir_claimed"`
 	// FloorSlowest and WeirSlowest say where the slowest hundredth loses its time.
 	FloorSlowest Slowest `json:"floor_slowest"`
 	WeirSlowest  Slowest `json:"weir_slowest"`
 	// Accepted is from the commit of the item to that of its acceptance.
-	Accepted Distribution `json:"weir_accepted"`
-	Ratio    Ratio        `json:"ratio"`
-	Goal     Ratio        `json:"goal"`
-	Met      bool         `json:"met"`
+	Accepted measure.Distribution `json:"weir_accepted"`
+	Ratio    Ratio                `json:"ratio"`
+	Goal     Ratio                `json:"goal"`
+	Met      bool                 `json:"met"`
 	// Unseen is the share of weir's items whose first claim came before their commit was visible.
 	Unseen float64 `json:"weir_unseen_ratio"`
 	// FloorExpense and WeirExpense are from the enqueue to the settle.
-	FloorExpense Expense `json:"floor_expense"`
-	WeirExpense  Expense `json:"weir_expense"`
+	FloorExpense measure.Expense `json:"floor_expense"`
+	WeirExpense  measure.Expense `json:"weir_expense"`
 	// Late is the most that a producer's commit began after its intended time, in milliseconds.
 	Late float64 `json:"producer_late_ms"`
 	// Busy and Started are nil if they were left out.
@@ -55,11 +56,11 @@ type Latency struct {
 
 // Busy is how long items wait while the application fills a table of its own with one statement.
 type Busy struct {
-	Rows   int          `json:"rows"`
-	Rate   float64      `json:"rate"`
-	Insert float64      `json:"insert_ms"` // the median of the rounds
-	Weir   Distribution `json:"weir"`      // from the commit to the request, over all rounds
-	Ratio  float64      `json:"ratio"`     // p99 over the INSERT's time: the median of the rounds
+	Rows   int                  `json:"rows"`
+	Rate   float64              `json:"rate"`
+	Insert float64              `json:"insert_ms"` // the median of the rounds
+	Weir   measure.Distribution `json:"weir"`      // from the commit to the request, over all rounds
+	Ratio  float64              `json:"ratio"`     // p99 over the INSERT's time: the median of the rounds
 }
 
 // Started is how long another customer's item waits that commits when a relay starts on one customer's backlog.
@@ -81,12 +82,12 @@ type Slowest struct {
 	Arrived float64 `json:"claim_to_provider_ms"`
 }
 
-func slowestOf(all []arrival) (s Slowest) {
-	slow := slices.SortedFunc(slices.Values(all), func(a, b arrival) int { return cmp.Compare(b.arrived, a.arrived) })
+func slowestOf(all []measure.Arrival) (s Slowest) {
+	slow := slices.SortedFunc(slices.Values(all), func(a, b measure.Arrival) int { return cmp.Compare(b.Arrived, a.Arrived) })
 	slow = slow[:(len(all)+99)/100]
 	for _, a := range slow {
-		s.Claimed += ms(a.claimed) / float64(len(slow))
-		s.Arrived += ms(a.arrived-a.claimed) / float64(len(slow))
+		s.Claimed += measure.Milliseconds(a.Claimed) / float64(len(slow))
+		s.Arrived += measure.Milliseconds(a.Arrived-a.Claimed) / float64(len(slow))
 	}
 	return s
 }
@@ -107,7 +108,7 @@ const warmUp = 200
 type latencies struct {
 	*rig
 	options  LatencyOptions
-	provider *provider
+	provider *measure.Provider
 	floor    turns
 	weir     turns
 	late     time.Duration
@@ -115,41 +116,41 @@ type latencies struct {
 
 // turns collects the results of floor or weir.
 type turns struct {
-	claimed, arrived, accepted histogram
-	all                        []arrival
-	spent                      tab
+	claimed, arrived, accepted measure.Histogram
+	all                        []measure.Arrival
+	spent                      measure.Tab
 	unseen                     float64
 }
 
-func newTurns(s *server) turns {
-	return turns{claimed: newHistogram(), arrived: newHistogram(), accepted: newHistogram(), spent: tab{server: s}}
+func newTurns(s *measure.Server) turns {
+	return turns{claimed: measure.NewHistogram(), arrived: measure.NewHistogram(), accepted: measure.NewHistogram(), spent: measure.Tab{Server: s}}
 }
 
 func (m *latencies) report() *Latency {
 	l := &Latency{
 		Rate: m.options.Rate, Rounds: m.options.Rounds, Settled: m.options.Prefill,
-		Floor: m.floor.arrived.summary(), Weir: m.weir.arrived.summary(), Accepted: m.weir.accepted.summary(),
-		FloorClaimed: m.floor.claimed.summary(), WeirClaimed: m.weir.claimed.summary(),
+		Floor: m.floor.arrived.Summary(), Weir: m.weir.arrived.Summary(), Accepted: m.weir.accepted.Summary(),
+		FloorClaimed: m.floor.claimed.Summary(), WeirClaimed: m.weir.claimed.Summary(),
 		FloorSlowest: slowestOf(m.floor.all), WeirSlowest: slowestOf(m.weir.all),
 		Goal:         latencyGoal,
-		FloorExpense: m.floor.spent.expense(), WeirExpense: m.weir.spent.expense(),
-		Late: ms(m.late),
+		FloorExpense: m.floor.spent.Expense(), WeirExpense: m.weir.spent.Expense(),
+		Late: measure.Milliseconds(m.late),
 	}
-	l.Unseen = ratio(m.weir.unseen, float64(l.Weir.Count+int64(l.Rounds*warmUp)))
-	l.Ratio = Ratio{P10: ratio(l.Weir.P10, l.Floor.P10), P50: ratio(l.Weir.P50, l.Floor.P50), P99: ratio(l.Weir.P99, l.Floor.P99)}
+	l.Unseen = measure.Ratio(m.weir.unseen, float64(l.Weir.Count+int64(l.Rounds*warmUp)))
+	l.Ratio = Ratio{P10: measure.Ratio(l.Weir.P10, l.Floor.P10), P50: measure.Ratio(l.Weir.P50, l.Floor.P50), P99: measure.Ratio(l.Weir.P99, l.Floor.P99)}
 	l.Met = l.Ratio.P50 <= l.Goal.P50 && l.Ratio.P99 <= l.Goal.P99
 	return l
 }
 
 // weirTurn delivers with a relay.
 func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
-	m.step("turn " + name + ": weir")
-	relay, err := m.start(ctx, relay{lane: stripeLane(m.provider.address, 64)})
+	m.Step("turn " + name + ": weir")
+	relay, err := m.Start(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64)})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, relay.Stop()) }()
-	if err := m.load(ctx, weirLane, name+":warm", warmUp, nil); err != nil {
+	if err := m.load(ctx, measure.WeirLane, name+":warm", warmUp, nil); err != nil {
 		return err
 	}
 	if err := m.settled(ctx, relay); err != nil {
@@ -159,10 +160,10 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := m.weir.spent.on(ctx); err != nil {
+	if err := m.weir.spent.On(ctx); err != nil {
 		return err
 	}
-	if err := m.load(ctx, weirLane, name, m.items(), nil); err != nil {
+	if err := m.load(ctx, measure.WeirLane, name, m.items(), nil); err != nil {
 		return err
 	}
 	if err := m.settled(ctx, relay); err != nil {
@@ -172,7 +173,7 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	m.weir.spent.relayed(before, after)
+	m.weir.spent.Relayed(before, after)
 	unseen, err := relay.Metric(ctx, "weir_wakes_missed_total", "")
 	if err != nil {
 		return err
@@ -181,7 +182,7 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	if err := relay.Stop(); err != nil {
 		return err
 	}
-	if err := m.weir.spent.off(ctx, m.items()); err != nil {
+	if err := m.weir.spent.Off(ctx, m.items()); err != nil {
 		return err
 	}
 	return m.collect(ctx, name, &m.weir)
@@ -190,13 +191,13 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 // settled waits until the relay has settled all items.
 func (m *latencies) settled(ctx context.Context, relay *process.Relay) error {
 	return relay.Await(ctx, func() (bool, error) {
-		n, err := m.openItems(ctx, weirLane)
+		n, err := m.OpenItems(ctx, measure.WeirLane)
 		return n == 0, err
 	})
 }
 
 func (m *latencies) collect(ctx context.Context, name string, t *turns) error {
-	all, err := m.arrivals(ctx, m.provider, name)
+	all, err := m.Arrivals(ctx, m.provider, name)
 	if err != nil {
 		return err
 	}
@@ -204,19 +205,19 @@ func (m *latencies) collect(ctx context.Context, name string, t *turns) error {
 }
 
 // add adds the arrivals of a turn.
-func (m *latencies) add(name string, all []arrival, t *turns) error {
+func (m *latencies) add(name string, all []measure.Arrival, t *turns) error {
 	if len(all) != m.items() {
 		return fmt.Errorf("turn %s: need %d items, got %d", name, m.items(), len(all))
 	}
 	for _, a := range all {
-		if a.billed == 0 {
+		if a.Billed == 0 {
 			return fmt.Errorf("turn %s: an item never arrived", name)
 		}
 		t.all = append(t.all, a)
-		t.claimed.add(a.claimed)
-		t.arrived.add(a.arrived)
-		if a.accepted > 0 {
-			t.accepted.add(a.accepted)
+		t.claimed.Add(a.Claimed)
+		t.arrived.Add(a.Arrived)
+		if a.Accepted > 0 {
+			t.accepted.Add(a.Accepted)
 		}
 	}
 	return nil
@@ -243,6 +244,6 @@ func (m *latencies) load(ctx context.Context, lane, name string, n int, deliver 
 	if err != nil {
 		cancel(err)
 	}
-	m.late = max(m.late, p.late)
+	m.late = max(m.late, p.Late)
 	return errors.Join(err, <-delivered)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // MeasureLatency measures the time from the commit to the request, in turns with weir and with a minimal loop (the
@@ -13,12 +15,12 @@ func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err erro
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	m := &latencies{rig: r, options: o, floor: newTurns(r.server), weir: newTurns(r.server)}
-	if m.provider, err = serve(0); err != nil {
+	defer func() { err = errors.Join(err, r.Close()) }()
+	m := &latencies{rig: r, options: o, floor: newTurns(r.Server), weir: newTurns(r.Server)}
+	if m.provider, err = measure.Serve(0); err != nil {
 		return nil, err
 	}
-	defer m.provider.close()
+	defer m.provider.Close()
 	for round := range o.Rounds {
 		turns := []func(context.Context, string) error{m.floorTurn, m.weirTurn}
 		first := round % 2 // they alternate, so that a drift of the machine affects both
@@ -40,5 +42,5 @@ func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err erro
 			return nil, err
 		}
 	}
-	return l, r.dropSlot(ctx)
+	return l, r.DropSlot(ctx)
 }

@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
-	"regexp"
 
 	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // pair is the guide's set-up: two relays in the guide's roles, with the settings that weir init writes for a table.
@@ -20,7 +19,7 @@ type pair struct {
 	pooled      bool // the relays' pools connect to a PgBouncer
 	outboxTable bool // the relays also empty public.outbox
 
-	stripe   *provider
+	stripe   *measure.Provider
 	database *url.URL      // as the owner
 	traffic  *trafficMeter // leads to the database
 	relays   []*process.Relay
@@ -50,28 +49,28 @@ subscriptions:
 
 // install creates the application, and sets weir up for it. Call close even if it fails.
 func (p *pair) install(ctx context.Context) (err error) {
-	if p.stripe, err = serve(0); err != nil {
+	if p.stripe, err = measure.Serve(0); err != nil {
 		return err
 	}
-	if p.database, err = url.Parse(p.url); err != nil {
+	if p.database, err = url.Parse(p.URL); err != nil {
 		return err
 	}
 	if p.traffic, err = meterTraffic(p.database.Host); err != nil {
 		return err
 	}
-	if err := stage.Execute(ctx, p.url, pairApplicationSQL); err != nil {
+	if err := stage.Execute(ctx, p.URL, pairApplicationSQL); err != nil {
 		return err
 	}
 	settings := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
-		p.url, secretKey, "http://"+p.stripe.address)
-	if err := os.WriteFile(p.path("weir.yaml"), settings, 0o600); err != nil {
+		p.URL, measure.SecretKey, "http://"+p.stripe.Address)
+	if err := os.WriteFile(p.Path("weir.yaml"), settings, 0o600); err != nil {
 		return err
 	}
 	for _, args := range [][]string{
 		{"init", "--table", "calls", "--meter", "tokens", "--old-job", "no", "--apply"},
 		{"migrate", "roles"},
 	} {
-		if _, err := p.weir(ctx, args...); err != nil {
+		if _, err := p.Weir(ctx, args...); err != nil {
 			return err
 		}
 	}
@@ -81,46 +80,21 @@ func (p *pair) install(ctx context.Context) (err error) {
 		}
 	}
 	password, _ := p.database.User.Password()
-	return stage.Execute(ctx, p.url,
+	return stage.Execute(ctx, p.URL,
 		fmt.Sprintf("ALTER ROLE weir_relay LOGIN PASSWORD '%s'", password),
 		fmt.Sprintf("CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '%s'", password))
 }
 
 // subscribe adds the outbox table to the settings, and confirms the preview.
 func (p *pair) subscribe(ctx context.Context) error {
-	settings, err := os.ReadFile(p.path("weir.yaml"))
+	settings, err := os.ReadFile(p.Path("weir.yaml"))
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(p.path("weir.yaml"), append(settings, pairOutboxSettings...), 0o600); err != nil {
+	if err := os.WriteFile(p.Path("weir.yaml"), append(settings, pairOutboxSettings...), 0o600); err != nil {
 		return err
 	}
-	return p.confirmSettings(ctx)
-}
-
-// confirmSettings applies settings that weir migrate up first previews.
-func (r *rig) confirmSettings(ctx context.Context) error {
-	preview, err := r.weir(ctx, "migrate", "up") // a preview exits with 3
-	token := previewToken.FindStringSubmatch(preview)
-	if token == nil {
-		return err
-	}
-	_, err = r.weir(ctx, "migrate", "up", "--yes", "--token", token[1])
-	return err
-}
-
-var previewToken = regexp.MustCompile(`--token (\S+)`)
-
-// weir runs a command as the owner, and returns what it has printed.
-func (r *rig) weir(ctx context.Context, args ...string) (string, error) {
-	command := exec.CommandContext(ctx, r.options.Program, args...)
-	command.Dir = r.dir
-	command.Env = []string{"HOME=" + r.dir}
-	out, err := command.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
-	}
-	return string(out), err
+	return p.ConfirmSettings(ctx)
 }
 
 // restart starts both relays anew. They reach the database at host.
@@ -145,11 +119,11 @@ func (p *pair) restart(ctx context.Context, host string, streams bool, settings 
 			args = append(args, "--set", setting)
 		}
 		started, err := process.Start(process.Options{
-			Program: p.options.Program,
-			Config:  p.path("weir.yaml"),
-			Home:    p.dir,
+			Program: p.Options.Program,
+			Config:  p.Path("weir.yaml"),
+			Home:    p.Dir,
 			Listen:  listen,
-			Log:     p.options.Log,
+			Log:     p.Options.Log,
 			Args:    args,
 			Env: []string{
 				"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", poolHost),
@@ -223,7 +197,7 @@ func (p *pair) close() error {
 		p.traffic.Close()
 	}
 	if p.stripe != nil {
-		p.stripe.close()
+		p.stripe.Close()
 	}
-	return errors.Join(err, p.rig.close())
+	return errors.Join(err, p.rig.Close())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/process"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // MeasurePoison measures how much customers for whom the provider fails slow down the others.
@@ -18,10 +19,10 @@ func MeasurePoison(ctx context.Context, o PoisonOptions) (_ *Poison, err error) 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	m := &poisoning{rig: r, options: o, rounds: make([][]Distribution, len(poisoned)), waiting: make([]int, len(poisoned))}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	m := &poisoning{rig: r, options: o, rounds: make([][]measure.Distribution, len(poisoned)), waiting: make([]int, len(poisoned))}
 	for range poisoned {
-		m.all = append(m.all, newHistogram())
+		m.all = append(m.all, measure.NewHistogram())
 	}
 	for round := range o.Rounds {
 		for i := range poisoned {
@@ -31,12 +32,12 @@ func MeasurePoison(ctx context.Context, o PoisonOptions) (_ *Poison, err error) 
 			}
 		}
 	}
-	return m.report(), r.dropSlot(ctx)
+	return m.report(), r.DropSlot(ctx)
 }
 
 // PoisonOptions set how the provider fails for some customers.
 type PoisonOptions struct {
-	Options
+	measure.Options
 	Rate   float64       // items a second, of all customers
 	Rounds int           // turns of each share of customers
 	Slice  time.Duration // length of a turn
@@ -45,7 +46,7 @@ type PoisonOptions struct {
 
 // Poison is how long the items of the other customers take.
 type Poison struct {
-	Paced
+	measure.Paced
 	Rate   float64 `json:"rate"`
 	Rounds int     `json:"rounds"`
 	Kind   string  `json:"kind"`
@@ -60,7 +61,7 @@ type Poison struct {
 type Share struct {
 	Percent int `json:"percent"`
 	// Accepted is from the commit to that of the acceptance, for the others' items, over all turns.
-	Accepted Distribution `json:"others_accepted"`
+	Accepted measure.Distribution `json:"others_accepted"`
 	// P50 and P99 are the medians of the rounds' ratios to the same round's turn without failing customers.
 	P50    float64   `json:"ratio_p50"`
 	P99    float64   `json:"ratio_p99"`
@@ -88,8 +89,8 @@ var poisoned = []struct {
 type poisoning struct {
 	*rig
 	options PoisonOptions
-	all     []histogram      // by share
-	rounds  [][]Distribution // by share and round
+	all     []measure.Histogram      // by share
+	rounds  [][]measure.Distribution // by share and round
 	waiting []int
 	late    time.Duration
 }
@@ -98,14 +99,14 @@ type poisoning struct {
 // leftovers of the failing customers don't affect other turns.
 func (m *poisoning) turn(ctx context.Context, round, share int) (err error) {
 	name := fmt.Sprintf("%d.%d", round, poisoned[share].percent)
-	m.step(fmt.Sprintf("turn %s: %d %% of the customers fail", name, poisoned[share].percent))
-	provider, err := serve(0)
+	m.Step(fmt.Sprintf("turn %s: %d %% of the customers fail", name, poisoned[share].percent))
+	provider, err := measure.Serve(0)
 	if err != nil {
 		return err
 	}
-	defer provider.close()
-	lane := fmt.Sprintf("%s_%d_%d", weirLane, round, share)
-	relay, err := m.start(ctx, relay{name: lane, lane: stripeLane(provider.address, 64)})
+	defer provider.Close()
+	lane := fmt.Sprintf("%s_%d_%d", measure.WeirLane, round, share)
+	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(provider.Address, 64)})
 	if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func (m *poisoning) turn(ctx context.Context, round, share int) (err error) {
 	if err != nil {
 		return err
 	}
-	m.late = max(m.late, p.late)
+	m.late = max(m.late, p.Late)
 	waiting, err := m.settled(ctx, relay, name, poisoned[share].others)
 	if err != nil {
 		return err
@@ -132,23 +133,23 @@ func (m *poisoning) turn(ctx context.Context, round, share int) (err error) {
 	return m.collect(ctx, provider, name, share)
 }
 
-func (m *poisoning) collect(ctx context.Context, p *provider, name string, share int) error {
-	round := newHistogram()
+func (m *poisoning) collect(ctx context.Context, p *measure.Provider, name string, share int) error {
+	round := measure.NewHistogram()
 	err := m.acceptedAfter(ctx, p, name, poisoned[share].others, round, m.all[share])
-	m.rounds[share] = append(m.rounds[share], round.summary())
+	m.rounds[share] = append(m.rounds[share], round.Summary())
 	return err
 }
 
 // acceptedAfter adds to histograms how long a turn's items took, of the customers from others on. An item that still
 // waits counts as accepted now.
-func (r *rig) acceptedAfter(ctx context.Context, p *provider, name, others string, to ...histogram) error {
-	all, err := r.arrivals(ctx, p, name)
+func (r *rig) acceptedAfter(ctx context.Context, p *measure.Provider, name, others string, to ...measure.Histogram) error {
+	all, err := r.Arrivals(ctx, p, name)
 	for _, a := range all {
-		if a.customer < others {
+		if a.Customer < others {
 			continue
 		}
 		for _, h := range to {
-			h.add(cmp.Or(a.accepted, patience))
+			h.Add(cmp.Or(a.Accepted, measure.Patience))
 		}
 	}
 	return err
@@ -166,7 +167,7 @@ func (r *rig) deliver(ctx context.Context, relay *process.Relay, lane, name stri
 // settled waits until the items with this name are accepted, of the customers from others on. It returns how many are
 // not.
 func (r *rig) settled(ctx context.Context, relay *process.Relay, name, others string) (waiting int, err error) {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(measure.Patience)
 	err = relay.Await(ctx, func() (bool, error) {
 		waiting, err = r.openOf(ctx, name, others)
 		return waiting == 0 || time.Now().After(deadline), err
@@ -176,24 +177,24 @@ func (r *rig) settled(ctx context.Context, relay *process.Relay, name, others st
 
 // openOf returns how many items with this name are not settled, of the customers from others on.
 func (r *rig) openOf(ctx context.Context, name, others string) (n int, err error) {
-	err = r.pool.QueryRow(ctx, `
+	err = r.Pool.QueryRow(ctx, `
 SELECT count(*)
   FROM weir.deliveries
   JOIN weir.outbox o USING (id)
  WHERE open
    AND o.subject_ref ~ ('^' || $1 || ':[0-9]+$')
-   AND o.payload->>'customer' COLLATE "C" >= $2`, r.run+name, others).Scan(&n)
+   AND o.payload->>'customer' COLLATE "C" >= $2`, r.Prefix+name, others).Scan(&n)
 	return n, err
 }
 
 func (m *poisoning) report() *Poison {
-	p := &Poison{Rate: m.options.Rate, Rounds: m.options.Rounds, Kind: m.options.Kind, Goal: poisonGoal, Met: true, Late: ms(m.late)}
+	p := &Poison{Rate: m.options.Rate, Rounds: m.options.Rounds, Kind: m.options.Kind, Goal: poisonGoal, Met: true, Late: measure.Milliseconds(m.late)}
 	for i, s := range poisoned {
-		share := Share{Percent: s.percent, Accepted: m.all[i].summary(), Waiting: m.waiting[i]}
+		share := Share{Percent: s.percent, Accepted: m.all[i].Summary(), Waiting: m.waiting[i]}
 		var p50 []float64
 		for round, d := range m.rounds[i] {
-			p50 = append(p50, ratio(d.P50, m.rounds[0][round].P50))
-			share.Rounds = append(share.Rounds, ratio(d.P99, m.rounds[0][round].P99))
+			p50 = append(p50, measure.Ratio(d.P50, m.rounds[0][round].P50))
+			share.Rounds = append(share.Rounds, measure.Ratio(d.P99, m.rounds[0][round].P99))
 		}
 		share.P50, share.P99 = median(p50), median(share.Rounds)
 		p.Met = p.Met && share.P99 <= p.Goal && share.Waiting == 0

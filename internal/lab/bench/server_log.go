@@ -7,6 +7,8 @@ import (
 	"os"
 	"regexp"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // serverLog reads a server's log from the end that it had when it was opened.
@@ -49,7 +51,7 @@ func (l *serverLog) statements() ([]string, error) {
 			l.errors++
 		}
 		text, ok := statement(rest)
-		foreign = ok && application != applicationName && application != ""
+		foreign = ok && application != measure.ApplicationName && application != ""
 		if foreign {
 			found = append(found, text)
 		}

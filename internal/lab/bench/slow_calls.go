@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // SlowCalls is how much of its rate limit a lane uses for a backlog, if calls are slow and nobody has set concurrency.
@@ -27,30 +28,30 @@ func (r *rig) slowCalls(ctx context.Context, items int) (all []SlowCalls, err er
 		return nil, nil
 	}
 	for _, latency := range []time.Duration{200 * time.Millisecond, 300 * time.Millisecond} {
-		r.step(fmt.Sprintf("a backlog of %d calls of %v", items, latency))
+		r.Step(fmt.Sprintf("a backlog of %d calls of %v", items, latency))
 		took, err := r.slowBacklog(ctx, items, latency)
 		if err != nil {
 			return nil, err
 		}
 		rate := float64(items) / took.Seconds()
-		all = append(all, SlowCalls{Latency: ms(latency), Limit: slowLimit, Rate: rate, Ratio: rate / slowLimit})
+		all = append(all, SlowCalls{Latency: measure.Milliseconds(latency), Limit: slowLimit, Rate: rate, Ratio: rate / slowLimit})
 	}
 	return all, nil
 }
 
 // slowBacklog returns the time from the first request that is billed to the last.
 func (r *rig) slowBacklog(ctx context.Context, items int, latency time.Duration) (took time.Duration, err error) {
-	p, err := serve(latency)
+	p, err := measure.Serve(latency)
 	if err != nil {
 		return 0, err
 	}
-	defer p.close()
+	defer p.Close()
 	lane := fmt.Sprint("slow_", latency.Milliseconds())
-	if err := r.enqueue(ctx, lane, lane, items); err != nil {
+	if err := r.Enqueue(ctx, lane, lane, items); err != nil {
 		return 0, err
 	}
-	settings := fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', rate: %d}", secretKey, p.address, slowLimit)
-	relay, err := r.launch(ctx, relay{name: lane, lane: settings})
+	settings := fmt.Sprintf("type: stripe\nstripe: {key: %s, url: 'http://%s', rate: %d}", measure.SecretKey, p.Address, slowLimit)
+	relay, err := r.Launch(ctx, measure.RelaySettings{Name: lane, Lane: settings})
 	if err != nil {
 		return 0, err
 	}

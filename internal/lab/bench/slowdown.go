@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // Ingest is how fast producers insert raw usage in one way. A relay costs them twice: Postgres reads their WAL for its
@@ -41,13 +42,13 @@ func (r *usageRig) companies(ctx context.Context) []company {
 	alone := func(turn func() error) error { return r.probing(ctx, "uncounted", turn) }
 	counts := func(noSlot bool) func(func() error) error {
 		settings := usageRelay
-		settings.noSlot = noSlot
+		settings.NoSlot = noSlot
 		return func(turn func() error) error {
 			return r.whileCounting(ctx, settings, func(*process.Relay) error { return r.probing(ctx, "ingest", turn) })
 		}
 	}
 	streams := func(turn func() error) error {
-		relay, err := r.start(ctx, relay{lane: nullLane()})
+		relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane()})
 		if err != nil {
 			return err
 		}
@@ -68,8 +69,8 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 	for round := range o.Rounds {
 		for i := range companies {
 			c := companies[(round+i)%len(companies)]
-			r.step(fmt.Sprintf("round %d: inserting usage, %s", round, c.name))
-			if err := r.dropSlot(ctx); err != nil {
+			r.Step(fmt.Sprintf("round %d: inserting usage, %s", round, c.name))
+			if err := r.DropSlot(ctx); err != nil {
 				return nil, err
 			}
 			if err := c.while(func() error { return r.ingestTurn(ctx, o.Slice, found, c) }); err != nil {
@@ -86,11 +87,11 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 		for _, c := range companies {
 			p := c.pace(&found[i])
 			p.Rate = median(p.Rates)
-			p.Ratio = ratio(p.Rate, found[i].Alone.Rate)
+			p.Ratio = measure.Ratio(p.Rate, found[i].Alone.Rate)
 		}
 		var ratios []float64
 		for round, rate := range found[i].Both.Rates {
-			ratios = append(ratios, ratio(rate, found[i].Streamed.Rates[round]))
+			ratios = append(ratios, measure.Ratio(rate, found[i].Streamed.Rates[round]))
 		}
 		found[i].Counting = median(ratios)
 	}
@@ -119,7 +120,7 @@ func (r *usageRig) ingestTurn(ctx context.Context, slice time.Duration, found []
 
 // tidy does now what autovacuum would do for the rows of earlier turns, in the middle of this one.
 func (r *usageRig) tidy(ctx context.Context) error {
-	if _, err := r.pool.Exec(ctx, `VACUUM weir.usage`); err != nil {
+	if _, err := r.Pool.Exec(ctx, `VACUUM weir.usage`); err != nil {
 		return fmt.Errorf("vacuum the usage: %w", err)
 	}
 	return nil

@@ -10,12 +10,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // SoFar is how long weir.usage_so_far takes for a tenant with 30 days of hourly windows, beside producers and a relay.
 type SoFar struct {
-	Rate float64      `json:"rows_per_second"` // of the producers
-	Call Distribution `json:"call"`            // as the client sees it
+	Rate float64              `json:"rows_per_second"` // of the producers
+	Call measure.Distribution `json:"call"`            // as the client sees it
 }
 
 // soFarRates are the producers' rates. The goal is for the first.
@@ -38,16 +39,16 @@ SELECT 'other ' || i, 'requests', now() FROM generate_series(1, $2::int) i`
 
 // soFar measures the usage so far among so many series, for d at each rate. One tenant in a thousand is asked for.
 func (r *usageRig) soFar(ctx context.Context, series int, d time.Duration) (all []SoFar, err error) {
-	r.step(fmt.Sprintf("asking for the usage so far among %d series", series))
+	r.Step(fmt.Sprintf("asking for the usage so far among %d series", series))
 	asked := min(max(series/1000, 1), customers)
-	tag, err := r.pool.Exec(ctx, monthSQL, asked, series)
+	tag, err := r.Pool.Exec(ctx, monthSQL, asked, series)
 	if err != nil {
 		return nil, fmt.Errorf("insert usage: %w", err)
 	}
 	r.inserted.Add(tag.RowsAffected())
 	err = r.whileCounting(ctx, usageRelay, func(relay *process.Relay) error {
 		err := relay.Await(ctx, func() (sent bool, err error) { // the past month's items, all at once
-			err = r.pool.QueryRow(ctx, `
+			err = r.Pool.QueryRow(ctx, `
 SELECT NOT EXISTS (SELECT FROM weir.windows WHERE next_at < now() + interval '10 seconds') AND NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`).Scan(&sent)
 			return sent, err
 		})
@@ -68,7 +69,7 @@ SELECT NOT EXISTS (SELECT FROM weir.windows WHERE next_at < now() + interval '10
 
 // askBeside asks for so many tenants in turn, a millisecond apart, while producers insert rows for d.
 func (r *usageRig) askBeside(ctx context.Context, tenants int, rate float64, d time.Duration) (s SoFar, err error) {
-	conn, err := r.connect(ctx, nil)
+	conn, err := r.Connect(ctx, nil)
 	if err != nil {
 		return s, err
 	}
@@ -96,13 +97,13 @@ func (r *usageRig) askBeside(ctx context.Context, tenants int, rate float64, d t
 		s.Rate, err = r.ingest(ctx, ways[0], d, rate)
 		return err
 	})
-	h := newHistogram()
+	h := measure.NewHistogram()
 	for i := 0; err == nil && (i == 0 || wait.For(asking, time.Millisecond) == nil); i++ {
 		began := time.Now()
 		err = ask(i)
-		h.add(time.Since(began))
+		h.Add(time.Since(began))
 	}
 	err = errors.Join(err, producing.Wait())
-	s.Call = h.summary()
+	s.Call = h.Summary()
 	return s, err
 }

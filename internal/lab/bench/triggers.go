@@ -12,11 +12,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // TriggersOptions are those of MeasureTriggers.
 type TriggersOptions struct {
-	Options
+	measure.Options
 	Statements, Bulk, Rounds int
 }
 
@@ -66,8 +67,8 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	conn, err := r.connect(ctx, nil)
+	defer func() { err = errors.Join(err, r.Close()) }()
+	conn, err := r.Connect(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +78,7 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 	}
 	report := &Triggers{Met: true}
 	for _, way := range []string{"unprepared", "prepared", "bulk"} {
-		r.step(way + " statements")
+		r.Step(way + " statements")
 		costs := make([][3][]float64, len(tableWrites))
 		for range o.Rounds {
 			for i, w := range tableWrites {
@@ -97,7 +98,7 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 		for i, c := range costs {
 			w := Write{Name: tableWrites[i].name + ", " + way, Bare: median(c[0]), Followed: median(c[1]),
 				Joined: median(c[2])}
-			w.Ratio = ratio(w.Followed, w.Bare)
+			w.Ratio = measure.Ratio(w.Followed, w.Bare)
 			if way == "unprepared" {
 				w.Goal = tableWrites[i].goal
 				report.Met = report.Met && w.Ratio <= w.Goal
@@ -113,7 +114,7 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 	if err != nil {
 		return report, err
 	}
-	r.step("comparisons")
+	r.Step("comparisons")
 	report.Comparisons, err = r.measureComparisons(ctx, o.Bulk, 10*o.Bulk)
 	return report, err
 }
@@ -127,11 +128,11 @@ func (r *rig) followTables(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := conn.Exec(ctx, sql+"RESET ALL", pgx.QueryExecModeSimpleProtocol); err != nil {
 		return err
 	}
-	if err := os.WriteFile(r.path("weir.yaml"), []byte(followedSettings), 0o600); err != nil {
+	if err := os.WriteFile(r.Path("weir.yaml"), []byte(followedSettings), 0o600); err != nil {
 		return err
 	}
-	migrate := exec.CommandContext(ctx, r.options.Program, "migrate", "up", "--config", r.path("weir.yaml"))
-	migrate.Env = []string{"WEIR_DATABASE_URL=" + r.url}
+	migrate := exec.CommandContext(ctx, r.Options.Program, "migrate", "up", "--config", r.Path("weir.yaml"))
+	migrate.Env = []string{"WEIR_DATABASE_URL=" + r.URL}
 	if output, err := migrate.CombinedOutput(); err != nil {
 		return fmt.Errorf("weir migrate up: %w: %s", err, output)
 	}
@@ -172,10 +173,10 @@ func (o TriggersOptions) costOfRow(ctx context.Context, conn *pgx.Conn, way, sql
 func (t *Triggers) Rows() [][]string {
 	rows := [][]string{{"CPU for a row, µs", "bare", "followed", "ratio", "with a lookup", "ratio"}}
 	for _, w := range t.Writes {
-		figures := fmt.Sprintf("%.1f %.1f %.2f %.1f %.2f", w.Bare, w.Followed, w.Ratio, w.Joined, ratio(w.Joined, w.Bare))
+		figures := fmt.Sprintf("%.1f %.1f %.2f %.1f %.2f", w.Bare, w.Followed, w.Ratio, w.Joined, measure.Ratio(w.Joined, w.Bare))
 		row := append([]string{w.Name}, strings.Fields(figures)...)
 		if w.Goal > 0 {
-			row = append(row, goal("≤", w.Goal, w.Ratio <= w.Goal))
+			row = append(row, measure.GoalWords("≤", w.Goal, w.Ratio <= w.Goal))
 		}
 		rows = append(rows, row)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
 // MeasureUsage measures how a relay counts a backlog, how much it delays other usage, producers and items, and how much
@@ -22,9 +24,9 @@ func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
 		return nil, err
 	}
 	r := &usageRig{rig: base}
-	defer func() { err = errors.Join(err, r.close()) }()
+	defer func() { err = errors.Join(err, r.Close()) }()
 	var before int64
-	if err := r.pool.QueryRow(ctx, `SELECT count(*) FROM weir.usage`).Scan(&before); err != nil {
+	if err := r.Pool.QueryRow(ctx, `SELECT count(*) FROM weir.usage`).Scan(&before); err != nil {
 		return nil, fmt.Errorf("count the usage: %w", err)
 	}
 	u := &Usage{Rounds: o.Rounds, Series: o.Series, Goal: usageGoal}
@@ -57,12 +59,12 @@ func MeasureUsage(ctx context.Context, o UsageOptions) (_ *Usage, err error) {
 		return nil, err
 	}
 	u.Met = u.met()
-	return u, r.dropSlot(ctx)
+	return u, r.DropSlot(ctx)
 }
 
 // UsageOptions set how much raw usage there is.
 type UsageOptions struct {
-	Options
+	measure.Options
 	Rounds int           // each measures the ingest alone, and beside each kind of relay
 	Slice  time.Duration // how long each way to insert is measured
 	Rows   int           // of the backlog
@@ -78,7 +80,7 @@ func UsageParts() []string {
 
 // Usage is how fast raw usage is inserted and counted.
 type Usage struct {
-	Paced
+	measure.Paced
 	Parts   []string `json:"parts"` // that were measured; the fields of the others are empty
 	Rounds  int      `json:"rounds"`
 	Ingest  []Ingest `json:"ingest"`
@@ -87,7 +89,7 @@ type Usage struct {
 	Beside  []Beside `json:"delivery"`
 	SoFar   []SoFar  `json:"so_far"`
 	// Lag is from a row's commit to that of the cut that has counted it, during the ingest.
-	Lag Distribution `json:"commit_to_window"`
+	Lag measure.Distribution `json:"commit_to_window"`
 	// Memory is the most that a relay needs to count and bill so many series at once, in bytes.
 	Series int   `json:"series"`
 	Memory int64 `json:"memory_max_bytes"`
@@ -111,7 +113,7 @@ type UsageGoal struct {
 	SoFarP99 float64 `json:"so_far_p99_ms"`
 }
 
-var usageGoal = UsageGoal{Ingest: 0.9, CatchUp: 0.5, Beside: 2, Rate: 500_000, LagP99: 2000, Copy: 2000, Memory: memoryGoal, SoFarP99: 5}
+var usageGoal = UsageGoal{Ingest: 0.9, CatchUp: 0.5, Beside: 2, Rate: 500_000, LagP99: 2000, Copy: 2000, Memory: measure.MemoryGoal, SoFarP99: 5}
 
 // Err returns an error if usage was lost or counted twice.
 func (u *Usage) Err() error {

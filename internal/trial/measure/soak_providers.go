@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ type usageProvider interface {
 	billed() ([]receivedUsage, error)
 	// Down makes it break each new request's connection, or ends that.
 	Down(down bool)
-	close()
+	Close()
 }
 
 // receivedUsage is the quantity of one item, and when it had come so far.
@@ -41,7 +41,7 @@ func serveUsageProvider(o SoakOptions) (usageProvider, error) {
 
 // liveStripe is a sandbox with Stripe's limits, for outbox rows or as a usageProvider.
 type liveStripe struct {
-	*provider
+	*Provider
 	stream bool // the lane has stream: true
 }
 
@@ -52,11 +52,11 @@ func serveLiveStripe(o SoakOptions) (liveStripe, error) {
 		ResponseTime: o.Latency,
 		Behaviour:    sandbox.Behaviour{SeparateRoutes: true},
 	})
-	return liveStripe{provider: p, stream: o.Stream}, err
+	return liveStripe{Provider: p, stream: o.Stream}, err
 }
 
 func (s liveStripe) lane() string {
-	lane := fmt.Sprintf("type: stripe\nstripe:\n  key: %s\n  url: http://%s\n  stream_url: http://%[2]s", liveKey, s.address)
+	lane := fmt.Sprintf("type: stripe\nstripe:\n  key: %s\n  url: http://%s\n  stream_url: http://%[2]s", liveKey, s.Address)
 	if s.stream {
 		lane += "\n  stream: true"
 	}
@@ -128,4 +128,4 @@ func (m *metronomeUsage) billed() ([]receivedUsage, error) {
 
 func (m *metronomeUsage) Down(down bool) { m.down.Store(down) }
 
-func (m *metronomeUsage) close() { m.server.Close() }
+func (m *metronomeUsage) Close() { m.server.Close() }

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"math"
@@ -50,12 +50,12 @@ func TestCountArrivals(t *testing.T) {
 	end := time.Now()
 	s := Soak{Items: 5, Outbox: &SoakOutbox{Unequal: true}, loadEnded: end}
 	var longest time.Duration
-	s.countArrivals([]arrival{
-		{customer: "cus_100", commit: end.Add(-9 * second), taken: time.Millisecond, requests: 1, billed: 1},
-		{customer: "cus_0", commit: end.Add(-3 * second), arrived: time.Millisecond, taken: 4 * second, requests: 3, billed: 1},
-		{customer: "cus_0", commit: end.Add(-3 * second), requests: 1},
-		{customer: "cus_99", commit: end.Add(-3 * second), taken: 2500 * time.Millisecond, requests: 2, billed: 2},
-		{customer: "cus_0", commit: end.Add(-second), taken: 3 * second, requests: 1, billed: 1, streamed: true},
+	s.countArrivals([]Arrival{
+		{Customer: "cus_100", commit: end.Add(-9 * second), taken: time.Millisecond, requests: 1, Billed: 1},
+		{Customer: "cus_0", commit: end.Add(-3 * second), Arrived: time.Millisecond, taken: 4 * second, requests: 3, Billed: 1},
+		{Customer: "cus_0", commit: end.Add(-3 * second), requests: 1},
+		{Customer: "cus_99", commit: end.Add(-3 * second), taken: 2500 * time.Millisecond, requests: 2, Billed: 2},
+		{Customer: "cus_0", commit: end.Add(-second), taken: 3 * second, requests: 1, Billed: 1, streamed: true},
 	}, func(event timedEvent) { longest = max(longest, event.took) })
 	o := s.Outbox
 	if o.Behind != 2 || o.Refused != 3 || o.Streamed != 0.25 || o.Small.Count != 1 || o.Small.Max != 1 {

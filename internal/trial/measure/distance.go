@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"cmp"
@@ -13,8 +13,8 @@ import (
 
 // putAtDistance makes each round trip between the server and the relays that start from now on take so much longer.
 // The producers stay beside the server.
-func (r *rig) putAtDistance(roundTrip time.Duration) error {
-	address, err := url.Parse(r.url)
+func (r *Rig) putAtDistance(roundTrip time.Duration) error {
+	address, err := url.Parse(r.URL)
 	if err != nil || address.Hostname() == "" || address.Query().Has("host") || address.Query().Has("port") {
 		return errors.New("--distance needs the server's TCP address: write the database's URL as postgres://user@host:port/name")
 	}

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -80,13 +80,13 @@ func (a audience) differing(events int, billed []receivedUsage) int {
 
 // soakItems is the way from weir.outbox to Stripe, with the settings of the guide.
 type soakItems struct {
-	rig      *rig
+	rig      *Rig
 	options  SoakOptions
 	stripe   liveStripe
 	audience audience
 }
 
-func (r *rig) openOutbox(o SoakOptions) (soakWay, error) {
+func (r *Rig) openOutbox(o SoakOptions) (soakWay, error) {
 	stripe, err := serveLiveStripe(o)
 	if err != nil {
 		return nil, err
@@ -94,15 +94,15 @@ func (r *rig) openOutbox(o SoakOptions) (soakWay, error) {
 	return &soakItems{rig: r, options: o, stripe: stripe, audience: newAudience(o.Customers, o.Unequal)}, nil
 }
 
-func (w *soakItems) settings() relay {
-	return relay{
-		lane:       w.stripe.lane(),
-		usage:      fmt.Sprintf("{meters: {requests: {lane: %s, carry_forward: true, write_off_up_to: 50000}}}", weirLane),
+func (w *soakItems) settings() RelaySettings {
+	return RelaySettings{
+		Lane:       w.stripe.lane(),
+		Usage:      fmt.Sprintf("{meters: {requests: {lane: %s, carry_forward: true, write_off_up_to: 50000}}}", WeirLane),
 		reconciles: true,
 	}
 }
 
-func (w *soakItems) close() { w.stripe.close() }
+func (w *soakItems) close() { w.stripe.Close() }
 
 func (w *soakItems) commit(ctx context.Context, from, to int64, due time.Time) error {
 	var names []string
@@ -112,24 +112,24 @@ func (w *soakItems) commit(ctx context.Context, from, to int64, due time.Time) e
 		names = append(names, customerName(customer))
 		values = append(values, value)
 	}
-	_, err := w.rig.pool.Exec(ctx, `
+	_, err := w.rig.Pool.Exec(ctx, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 SELECT customer, $1::text || ':' || $3::bigint + place - 1, $2, 'live', '1',
        jsonb_build_object('customer', customer, 'meter', 'requests', 'value', value::text, 'timestamp', $6::bigint)
   FROM unnest($4::text[], $5::bigint[]) WITH ORDINALITY AS events (customer, value, place)`,
-		w.rig.run+"soak", weirLane, from, names, values, due.Unix())
+		w.rig.Prefix+"soak", WeirLane, from, names, values, due.Unix())
 	return err
 }
 
 func (w *soakItems) finish(ctx context.Context, _ int) error {
-	return awaitOrGiveUp(ctx, func() (bool, error) {
-		open, err := w.rig.openItems(ctx, weirLane)
+	return AwaitOrGiveUp(ctx, func() (bool, error) {
+		open, err := w.rig.OpenItems(ctx, WeirLane)
 		return open == 0, err
 	})
 }
 
 func (w *soakItems) judge(ctx context.Context, s *Soak, timed func(timedEvent)) error {
-	arrivals, err := w.rig.arrivals(ctx, w.stripe.provider, "soak")
+	arrivals, err := w.rig.Arrivals(ctx, w.stripe.Provider, "soak")
 	if err != nil {
 		return err
 	}
@@ -148,41 +148,41 @@ func (w *soakItems) judge(ctx context.Context, s *Soak, timed func(timedEvent)) 
 
 // countArrivals notes what became of the outbox rows. An item has arrived with the request that Stripe has taken, so a
 // refusal is part of its wait.
-func (s *Soak) countArrivals(arrivals []arrival, timed func(timedEvent)) {
+func (s *Soak) countArrivals(arrivals []Arrival, timed func(timedEvent)) {
 	large := map[string]bool{}
 	for number := range largeCustomers {
 		large[customerName(number)] = true
 	}
-	accepted, small := newHistogram(), newHistogram()
+	accepted, small := NewHistogram(), NewHistogram()
 	var billed, streamed int
 	for _, a := range arrivals {
-		s.Outbox.Refused += a.requests - a.billed
+		s.Outbox.Refused += a.requests - a.Billed
 		age := s.loadEnded.Sub(a.commit)
-		if age > behindAfter && (a.billed == 0 || a.taken > age) {
+		if age > behindAfter && (a.Billed == 0 || a.taken > age) {
 			s.Outbox.Behind++
 		}
-		if a.billed == 0 {
+		if a.Billed == 0 {
 			continue
 		}
 		billed++
-		if a.billed > 1 {
+		if a.Billed > 1 {
 			s.Twice++
 		}
 		if a.streamed {
 			streamed++
 		}
 		timed(timedEvent{at: a.commit, took: a.taken})
-		if a.accepted > 0 {
-			accepted.add(a.accepted)
+		if a.Accepted > 0 {
+			accepted.Add(a.Accepted)
 		}
-		if !large[a.customer] {
-			small.add(a.taken)
+		if !large[a.Customer] {
+			small.Add(a.taken)
 		}
 	}
 	s.Lost = s.Items - billed
-	s.Accepted = accepted.summary()
-	s.Outbox.Streamed = ratio(float64(streamed), float64(billed))
+	s.Accepted = accepted.Summary()
+	s.Outbox.Streamed = Ratio(float64(streamed), float64(billed))
 	if s.Outbox.Unequal {
-		s.Outbox.Small = small.summary()
+		s.Outbox.Small = small.Summary()
 	}
 }

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -29,7 +29,7 @@ type SoakUsage struct {
 
 // soakUsage is the way from weir.usage to a provider. Event i has the value 1, and belongs to customer i % Customers.
 type soakUsage struct {
-	rig      *rig
+	rig      *Rig
 	options  SoakOptions
 	provider usageProvider
 	began    time.Time
@@ -58,9 +58,9 @@ CREATE TABLE ` + requestsTable + ` (
 	requestsSettings = "tables: {weir_bench_requests: {tenant: tenant_key, at: created_at, meters: {requests: {value: value}}}}"
 )
 
-func (r *rig) openUsage(ctx context.Context, o SoakOptions) (soakWay, error) {
+func (r *Rig) openUsage(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.Followed {
-		if _, err := r.pool.Exec(ctx, requestsTableSQL); err != nil {
+		if _, err := r.Pool.Exec(ctx, requestsTableSQL); err != nil {
 			return nil, fmt.Errorf("create the followed table: %w", err)
 		}
 	}
@@ -71,16 +71,16 @@ func (r *rig) openUsage(ctx context.Context, o SoakOptions) (soakWay, error) {
 	return &soakUsage{rig: r, options: o, provider: provider, began: time.Now()}, nil
 }
 
-func (w *soakUsage) close() { w.provider.close() }
+func (w *soakUsage) close() { w.provider.Close() }
 
-func (w *soakUsage) settings() relay {
-	usage := fmt.Sprintf("meters: {requests: {lane: %s, every: %v}}", weirLane, w.options.Every)
+func (w *soakUsage) settings() RelaySettings {
+	usage := fmt.Sprintf("meters: {requests: {lane: %s, every: %v}}", WeirLane, w.options.Every)
 	if w.options.Followed {
 		usage += ", " + requestsSettings
 	}
-	return relay{
-		lane:       w.provider.lane(),
-		usage:      "{" + usage + "}",
+	return RelaySettings{
+		Lane:       w.provider.lane(),
+		Usage:      "{" + usage + "}",
 		reconciles: true,
 	}
 }
@@ -90,7 +90,7 @@ func (w *soakUsage) commit(ctx context.Context, from, to int64, _ time.Time) err
 	if w.options.Followed {
 		table = requestsTable
 	}
-	transaction, err := fetch.Value[string](ctx, w.rig.pool, "insert usage", `
+	transaction, err := fetch.Value[string](ctx, w.rig.Pool, "insert usage", `
 WITH inserted AS (
     INSERT INTO `+table+` (tenant_key, meter, value)
     SELECT 'cus_' || i % $3::bigint, 'requests', 1 FROM generate_series($1::bigint, $2::bigint - 1) i
@@ -111,7 +111,7 @@ const faultPatience = 5 * time.Minute
 // finish flushes nothing, so the last events wait as long as the others. It also waits for items that the provider
 // already has, since sending those again must bill nothing.
 func (w *soakUsage) finish(ctx context.Context, events int) error {
-	deadline := time.Now().Add(w.options.Every + patience)
+	deadline := time.Now().Add(w.options.Every + Patience)
 	if w.options.hasFaults() {
 		deadline = deadline.Add(faultPatience)
 	}
@@ -127,7 +127,7 @@ func (w *soakUsage) finish(ctx context.Context, events int) error {
 		for _, usage := range billed {
 			sum += usage.quantity
 		}
-		open, err := w.rig.openItems(ctx, weirLane)
+		open, err := w.rig.OpenItems(ctx, WeirLane)
 		return sum >= int64(events) && open == 0, err
 	})
 }
@@ -149,7 +149,7 @@ func (w *soakUsage) judge(ctx context.Context, s *Soak, timed func(timedEvent)) 
 		Every:     w.options.Every.Seconds(),
 		Customers: w.options.Customers,
 		Items:     len(billed),
-		ItemRate:  ratio(float64(len(billed)), max(w.options.Duration, arrivalSpan(billed)).Seconds()),
+		ItemRate:  Ratio(float64(len(billed)), max(w.options.Duration, arrivalSpan(billed)).Seconds()),
 		Killed:    w.options.Kill,
 		Outage:    w.options.Outage.Seconds(),
 	}
@@ -159,9 +159,9 @@ func (w *soakUsage) judge(ctx context.Context, s *Soak, timed func(timedEvent)) 
 		s.Twice += int(max(0, excess))
 	}
 	timeUsage(w.commits, w.options.Customers, billed, timed)
-	untilAccepted := newHistogram()
-	timeUsage(w.commits, w.options.Customers, accepted, func(event timedEvent) { untilAccepted.add(event.took) })
-	s.Accepted = untilAccepted.summary()
+	untilAccepted := NewHistogram()
+	timeUsage(w.commits, w.options.Customers, accepted, func(event timedEvent) { untilAccepted.Add(event.took) })
+	s.Accepted = untilAccepted.Summary()
 	return nil
 }
 
@@ -171,7 +171,7 @@ func (w *soakUsage) readCommitTimes(ctx context.Context) error {
 	for i, c := range w.commits {
 		transactions[i] = c.transaction
 	}
-	times, err := fetch.Values[time.Time](ctx, w.rig.pool, "read commit times", `
+	times, err := fetch.Values[time.Time](ctx, w.rig.Pool, "read commit times", `
 SELECT pg_xact_commit_timestamp(id::xid8::xid)
   FROM unnest($1::text[]) WITH ORDINALITY AS transactions (id, place)
  ORDER BY place`, transactions)
@@ -187,12 +187,12 @@ SELECT pg_xact_commit_timestamp(id::xid8::xid)
 
 // accepted returns the items of this run for which weir has saved the provider's answer.
 func (w *soakUsage) accepted(ctx context.Context) ([]receivedUsage, error) {
-	rows := fetch.Rows(ctx, w.rig.pool, "read the accepted items", `
+	rows := fetch.Rows(ctx, w.rig.Pool, "read the accepted items", `
 SELECT o.payload ->> 'customer', (o.payload ->> 'value')::bigint, d.accepted_at
   FROM weir.outbox o
   JOIN weir.deliveries d USING (id)
  WHERE d.exporter = $1
-   AND d.accepted_at >= $2`, weirLane, w.began)
+   AND d.accepted_at >= $2`, WeirLane, w.began)
 	return fetch.Fields(rows, func(u *receivedUsage) []any { return []any{&u.customer, &u.quantity, &u.at} })
 }
 

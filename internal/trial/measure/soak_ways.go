@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // soakWay is a way of events into weir, with their destination.
 type soakWay interface {
 	// settings returns those of a relay.
-	settings() relay
+	settings() RelaySettings
 	// commit commits the events with the numbers in [from, to).
 	commit(ctx context.Context, from, to int64, due time.Time) error
 	// finish waits until the destination has all events, or for patience.
@@ -39,7 +39,7 @@ var soakWays = map[string]string{
 	"table":    "insert → webhook",
 }
 
-func (r *rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
+func (r *Rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.toWebhook() {
 		return r.openMessages(ctx, o)
 	}
@@ -49,9 +49,9 @@ func (r *rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
 	return r.openOutbox(o)
 }
 
-// awaitOrGiveUp waits for a condition. After patience, what is missing is reported as lost.
-func awaitOrGiveUp(ctx context.Context, done func() (bool, error)) error {
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+// AwaitOrGiveUp waits for a condition. After patience, what is missing is reported as lost.
+func AwaitOrGiveUp(ctx context.Context, done func() (bool, error)) error {
+	for deadline := time.Now().Add(Patience); time.Now().Before(deadline); {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func awaitOrGiveUp(ctx context.Context, done func() (bool, error)) error {
 
 // soakMessages is the way from weir.outbox or from a plain table to a webhook.
 type soakMessages struct {
-	rig      *rig
+	rig      *Rig
 	options  SoakOptions
 	receiver *localhttp.Server
 
@@ -73,8 +73,8 @@ type soakMessages struct {
 	repeated int
 }
 
-// highVolumeTableSQL creates the manual's outbox table for high volume.
-func highVolumeTableSQL(name string) string {
+// HighVolumeTableSQL creates the manual's outbox table for high volume.
+func HighVolumeTableSQL(name string) string {
 	return `
 CREATE TABLE ` + name + ` (
     id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, tenant text NOT NULL, kind text NOT NULL, payload jsonb NOT NULL,
@@ -82,9 +82,9 @@ CREATE TABLE ` + name + ` (
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = off)`
 }
 
-func (r *rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) {
+func (r *Rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.Way == "table" {
-		if _, err := r.pool.Exec(ctx, highVolumeTableSQL("public.weir_bench_outbox")); err != nil {
+		if _, err := r.Pool.Exec(ctx, HighVolumeTableSQL("public.weir_bench_outbox")); err != nil {
 			return nil, fmt.Errorf("create the outbox table: %w", err)
 		}
 	}
@@ -95,14 +95,14 @@ func (r *rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) 
 
 func (w *soakMessages) close() { w.receiver.Close() }
 
-func (w *soakMessages) settings() relay {
-	c := relay{lane: fmt.Sprintf("type: webhook\norder: %s\nwebhook: {url: %q, networks: [127.0.0.0/8]}", w.options.Order, w.receiver.URL)}
+func (w *soakMessages) settings() RelaySettings {
+	c := RelaySettings{Lane: fmt.Sprintf("type: webhook\norder: %s\nwebhook: {url: %q, networks: [127.0.0.0/8]}", w.options.Order, w.receiver.URL)}
 	if w.options.Production {
-		c.lane += "\nremove: accepted\nkeep: 10m"
+		c.Lane += "\nremove: accepted\nkeep: 10m"
 	}
 	if w.options.Way == "table" {
 		c.subscriptions = "{outbox: {table: public.weir_bench_outbox, order_by: id, order_key: tenant, after_move: delete, " +
-			"items: {" + weirLane + ": {subject_kind: kind}}}}"
+			"items: {" + WeirLane + ": {subject_kind: kind}}}}"
 	}
 	return c
 }
@@ -110,11 +110,11 @@ func (w *soakMessages) settings() relay {
 func (w *soakMessages) commit(ctx context.Context, from, to int64, _ time.Time) error {
 	insert := `
 INSERT INTO weir.outbox (tenant_key, source, order_key, subject_kind, subject_ref, exporter, mode, mapping_version, payload)
-SELECT key, key, key, 'soak', payload::text, '` + weirLane + `', 'test', '1', payload`
+SELECT key, key, key, 'soak', payload::text, '` + WeirLane + `', 'test', '1', payload`
 	if w.options.Way == "table" {
 		insert = `INSERT INTO public.weir_bench_outbox (tenant, kind, payload) SELECT key, 'soak', payload`
 	}
-	_, err := w.rig.pool.Exec(ctx, insert+`
+	_, err := w.rig.Pool.Exec(ctx, insert+`
   FROM (SELECT 'key' || i % $3::bigint AS key, jsonb_build_object('number', i, 'micros', $4::bigint) AS payload
           FROM generate_series($1::bigint, $2::bigint - 1) i) events`, from, to, w.options.Keys, time.Now().UnixMicro())
 	return err
@@ -137,7 +137,7 @@ func (w *soakMessages) receive(response http.ResponseWriter, request *http.Reque
 }
 
 func (w *soakMessages) finish(ctx context.Context, events int) error {
-	return awaitOrGiveUp(ctx, func() (bool, error) {
+	return AwaitOrGiveUp(ctx, func() (bool, error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		return len(w.received) >= events, nil

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -30,7 +30,7 @@ func (m *soaking) killRelay(ctx context.Context) error {
 	if err := m.awaitItemsInFlight(ctx); err != nil {
 		return err
 	}
-	m.step("killing a relay")
+	m.Step("killing a relay")
 	if err := m.replaceRelay(ctx, place); err != nil {
 		return err
 	}
@@ -41,8 +41,8 @@ func (m *soaking) killRelay(ctx context.Context) error {
 func (m *soaking) awaitItemsInFlight(ctx context.Context) error {
 	deadline := time.Now().Add(3 * time.Second)
 	return wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
-		leased, err := fetch.Value[bool](ctx, m.pool, "look for items in flight",
-			`SELECT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1 AND state = 'leased')`, weirLane)
+		leased, err := fetch.Value[bool](ctx, m.Pool, "look for items in flight",
+			`SELECT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1 AND state = 'leased')`, WeirLane)
 		return leased || time.Now().After(deadline), err
 	})
 }
@@ -54,7 +54,7 @@ func (m *soaking) replaceRelay(ctx context.Context, place int) error {
 		return err
 	}
 	m.killedAt = time.Now()
-	successor, err := m.launch(ctx, m.settings())
+	successor, err := m.Launch(ctx, m.settings())
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (m *soaking) takeDown(ctx context.Context, provider usageProvider) error {
 	if err := wait.For(ctx, 2*m.load.Duration/3); err != nil {
 		return err
 	}
-	m.step("taking the provider down for " + m.load.Outage.String())
+	m.Step("taking the provider down for " + m.load.Outage.String())
 	provider.Down(true)
 	defer provider.Down(false)
 	return wait.For(ctx, m.load.Outage)

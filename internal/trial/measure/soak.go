@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"cmp"
@@ -23,17 +23,17 @@ func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	r, err := setUp(ctx, o.server())
+	r, err := SetUp(ctx, o.server())
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
+	defer func() { err = errors.Join(err, r.Close()) }()
 	if o.Distance > 0 {
 		if err := r.putAtDistance(o.Distance); err != nil {
 			return nil, err
 		}
 	}
-	m := &soaking{rig: r, load: o}
+	m := &soaking{Rig: r, load: o}
 	if m.way, err = r.openWay(ctx, o); err != nil {
 		return nil, err
 	}
@@ -44,21 +44,21 @@ func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
 	}
 
 	s := &Soak{Way: o.Way, Rate: o.Rate, Stream: o.Stream, Settled: o.Prefill, Items: int(o.Rate * o.Duration.Seconds()), Goal: soakGoal}
-	s.Distance = ms(o.Distance)
+	s.Distance = Milliseconds(o.Distance)
 	s.Relays = len(m.relays)
 	if !o.toWebhook() {
-		s.Latency = ms(o.Latency)
+		s.Latency = Milliseconds(o.Latency)
 	}
-	r.step(fmt.Sprintf("%.0f %ss/s for %v", o.Rate, s.unit(), o.Duration))
+	r.Step(fmt.Sprintf("%.0f %ss/s for %v", o.Rate, s.unit(), o.Duration))
 	if err := m.measure(ctx, s); err != nil {
 		return nil, err
 	}
-	return s, errors.Join(m.judge(ctx, s), r.dropSlot(ctx))
+	return s, errors.Join(m.judge(ctx, s), r.DropSlot(ctx))
 }
 
 // soaking is a soak that is under way.
 type soaking struct {
-	*rig
+	*Rig
 	load      SoakOptions
 	way       soakWay
 	committed atomic.Int64 // events
@@ -68,12 +68,12 @@ type soaking struct {
 	relays    []*process.Relay
 	killedAt  time.Time // zero without a kill
 
-	spent      tab
+	spent      Tab
 	costBefore map[*process.Relay]process.Cost // of the relays that ran before the load
 	stale      int
 }
 
-func (m *soaking) settings() relay {
+func (m *soaking) settings() RelaySettings {
 	settings := m.way.settings()
 	if m.load.Production {
 		settings.reconciles = true
@@ -87,17 +87,17 @@ func (m *soaking) startRelays(ctx context.Context) error {
 		if _, err := m.writeSettings(settings, "off"); err != nil {
 			return err
 		}
-		if err := m.confirmSettings(ctx); err != nil {
+		if err := m.ConfirmSettings(ctx); err != nil {
 			return err
 		}
 	}
-	first, err := m.start(ctx, settings)
+	first, err := m.Start(ctx, settings)
 	if err != nil {
 		return err
 	}
 	m.relays = append(m.relays, first)
 	for len(m.relays) < m.load.relays() {
-		next, err := m.launch(ctx, settings)
+		next, err := m.Launch(ctx, settings)
 		if err != nil {
 			return err
 		}
@@ -126,8 +126,8 @@ func (m *soaking) stopRelays() (err error) {
 
 // measure runs the load, stops the relays, and notes in s what it has cost.
 func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
-	m.spent = tab{server: m.server}
-	if err := m.spent.on(ctx); err != nil {
+	m.spent = Tab{Server: m.Server}
+	if err := m.spent.On(ctx); err != nil {
 		return err
 	}
 	m.costBefore = map[*process.Relay]process.Cost{}
@@ -146,7 +146,7 @@ func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
 		return err
 	}
 	s.Seconds = time.Since(p.from).Seconds()
-	s.Late = ms(p.late)
+	s.Late = Milliseconds(p.Late)
 	s.OwnCPU = (process.OwnCPU() - ownBefore).Seconds()
 	for _, relay := range m.relays {
 		if err := m.account(ctx, relay); err != nil {
@@ -156,11 +156,11 @@ func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
 	if err := m.stopRelays(); err != nil {
 		return err
 	}
-	if err := m.spent.off(ctx, s.Items); err != nil {
+	if err := m.spent.Off(ctx, s.Items); err != nil {
 		return err
 	}
 	s.Stale = m.stale
-	s.Expense = m.spent.expense()
+	s.Expense = m.spent.Expense()
 	s.Cores = s.Expense.RelayCPU / s.Seconds
 	return nil
 }
@@ -171,14 +171,14 @@ func (m *soaking) account(ctx context.Context, relay *process.Relay) error {
 	if err != nil {
 		return err
 	}
-	m.spent.relayed(m.costBefore[relay], cost)
+	m.spent.Relayed(m.costBefore[relay], cost)
 	stale, err := relay.Metric(ctx, "weir_stale_writes_total", "")
 	m.stale += int(stale)
 	return err
 }
 
 // keepUpLoad commits all events, and takes readings meanwhile.
-func (m *soaking) keepUpLoad(ctx context.Context, events int) (p produced, err error) {
+func (m *soaking) keepUpLoad(ctx context.Context, events int) (p Produced, err error) {
 	commit := func(ctx context.Context, from, to int64, due time.Time) error {
 		defer m.committed.Add(to - from)
 		return m.way.commit(ctx, from, to, due)
@@ -188,7 +188,7 @@ func (m *soaking) keepUpLoad(ctx context.Context, events int) (p produced, err e
 	group.Go(func() error { return m.watch(ctx, done) })
 	group.Go(func() (err error) {
 		defer close(done)
-		p, err = pace(ctx, m.load.Rate, events, max(1, m.load.Batch), commit)
+		p, err = Pace(ctx, m.load.Rate, events, max(1, m.load.Batch), commit)
 		return err
 	})
 	if m.load.Production {
@@ -347,21 +347,21 @@ func (s *Soak) Err() error {
 	return fmt.Errorf("%d items were lost and %d billed twice", s.Lost, s.Twice)
 }
 
-// patience is how long the last items may take after their producer has ended.
-const patience = time.Minute
+// Patience is how long the last items may take after their producer has ended.
+const Patience = time.Minute
 
 // judge compares the committed events with what the destination has.
 func (m *soaking) judge(ctx context.Context, s *Soak) error {
-	arrived := newHistogram()
+	arrived := NewHistogram()
 	byInterval := m.newIntervalLatencies()
 	err := m.way.judge(ctx, s, func(event timedEvent) {
-		arrived.add(event.took)
+		arrived.Add(event.took)
 		byInterval.add(event)
 	})
 	if err != nil {
 		return err
 	}
-	s.Arrived = arrived.summary()
+	s.Arrived = arrived.Summary()
 	s.Intervals = m.intervals(byInterval)
 	_, p99, most := s.latencyGoal()
 	s.Met = (p99 <= most || !s.hasLatencyGoal()) && s.Cores <= s.Goal.Cores && s.Err() == nil
@@ -382,7 +382,7 @@ func (s *Soak) latencyGoal() (name string, p99, most float64) {
 	return soakWays[s.Way], s.Arrived.P99, s.Goal.AcceptedP99
 }
 
-func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+func Milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
 // MemoryOptions set how much waits.
 type MemoryOptions struct {
@@ -403,25 +403,25 @@ type Memory struct {
 	Met       bool  `json:"met"`
 }
 
-const memoryGoal = 64 << 20
+const MemoryGoal = 64 << 20
 
 // MeasureMemory fills the outbox of a relay whose provider refuses every connection.
 func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) {
-	r, err := setUp(ctx, o.Options)
+	r, err := SetUp(ctx, o.Options)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	provider, err := serve(0)
+	defer func() { err = errors.Join(err, r.Close()) }()
+	provider, err := Serve(0)
 	if err != nil {
 		return nil, err
 	}
-	defer provider.close()
+	defer provider.Close()
 	provider.Down(true)
-	lane := relay{lane: stripeLane(provider.address, 64)}
-	m := &Memory{Items: o.Items, Goal: memoryGoal}
+	lane := RelaySettings{Lane: StripeLane(provider.Address, 64)}
+	m := &Memory{Items: o.Items, Goal: MemoryGoal}
 
-	live, err := r.start(ctx, lane)
+	live, err := r.Start(ctx, lane)
 	if err != nil {
 		return nil, err
 	}
@@ -431,8 +431,8 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 		return nil, err
 	}
 	m.Empty = cost.RSS
-	r.step(fmt.Sprintf("enqueuing %d items while the provider is down", o.Items))
-	if err := r.enqueue(ctx, weirLane, "wait", o.Items); err != nil {
+	r.Step(fmt.Sprintf("enqueuing %d items while the provider is down", o.Items))
+	if err := r.Enqueue(ctx, WeirLane, "wait", o.Items); err != nil {
 		return nil, err
 	}
 	if m.Live, err = r.hold(ctx, live, o.Watch); err != nil {
@@ -442,8 +442,8 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 		return nil, err
 	}
 
-	r.step("starting a relay with this backlog")
-	restarted, err := r.start(ctx, lane)
+	r.Step("starting a relay with this backlog")
+	restarted, err := r.Start(ctx, lane)
 	if err != nil {
 		return nil, err
 	}
@@ -456,8 +456,8 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 }
 
 // hold waits until the relay has read all of the log, and then for d. It returns the most memory that the relay has had.
-func (r *rig) hold(ctx context.Context, relay *process.Relay, d time.Duration) (int64, error) {
-	r.step(fmt.Sprintf("watching it for %v", d))
+func (r *Rig) hold(ctx context.Context, relay *process.Relay, d time.Duration) (int64, error) {
+	r.Step(fmt.Sprintf("watching it for %v", d))
 	err := relay.Await(ctx, func() (bool, error) {
 		s, err := relay.Status(ctx)
 		return err == nil && s.Stream.Mode == "streaming" && s.Stream.LagBytes == 0, nil

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -61,11 +61,11 @@ WITH kept AS (
     INSERT INTO weir.usage (tenant_key, meter, value, at)
     SELECT tenant_key, meter, value, last_at FROM weir.windows WHERE next_at IS NULL AND to_at > now() - interval '7 days'
  RETURNING value
-)` + keptSQL,
+)` + KeptSQL,
 }
 
-// keptSQL notes that the rows of kept are counted.
-const keptSQL = `
+// KeptSQL notes that the rows of kept are counted.
+const KeptSQL = `
 UPDATE weir.usage_partitions SET (rows, value) = (SELECT count(*), sum(value) FROM kept)
  WHERE name = coalesce((SELECT name FROM weir.usage_partitions WHERE lo <= pg_current_xact_id() AND hi > pg_current_xact_id()), 'usage_default')`
 
@@ -75,12 +75,12 @@ func addHistory(ctx context.Context, db *pgx.Conn, years int, o YearsOptions) er
 		lane, confirmed = "broker", 61
 	}
 	values := strings.NewReplacer("{years}", fmt.Sprint(years), "{items}", fmt.Sprint(o.Items), "{lane}", lane, "{confirmed}", fmt.Sprint(confirmed))
-	return fill(ctx, db, values.Replace(strings.Join(fillSQL, ";"))+"; DROP VIEW history")
+	return Fill(ctx, db, values.Replace(strings.Join(fillSQL, ";"))+"; DROP VIEW history")
 }
 
-// fill runs statements without the tables' triggers, and builds the indexes afterwards, which is several times faster.
+// Fill runs statements without the tables' triggers, and builds the indexes afterwards, which is several times faster.
 // Each item that they add stands for one row of usage.
-func fill(ctx context.Context, db *pgx.Conn, statements string) error {
+func Fill(ctx context.Context, db *pgx.Conn, statements string) error {
 	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		var drop, create string
 		err := tx.QueryRow(ctx, `
@@ -116,7 +116,7 @@ type Bytes struct {
 	Usage  float64 `json:"usage_row"`
 }
 
-func readBytes(ctx context.Context, db *pgx.Conn, items int) (b Bytes, err error) {
+func ReadBytes(ctx context.Context, db *pgx.Conn, items int) (b Bytes, err error) {
 	err = db.QueryRow(ctx, `
 SELECT (pg_total_relation_size('weir.outbox') + pg_total_relation_size('weir.deliveries')) / $1::float8,
        pg_total_relation_size('weir.windows') / (SELECT count(*) FROM weir.windows)::float8,

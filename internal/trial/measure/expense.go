@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -30,77 +30,77 @@ type Expense struct {
 type reading struct {
 	wal         int64
 	hot, update int64
-	cpu         time.Duration
+	Cpu         time.Duration
 }
 
-func (s *server) read(ctx context.Context) (m reading, err error) {
-	err = s.pool.QueryRow(ctx, `
+func (s *Server) read(ctx context.Context) (m reading, err error) {
+	err = s.Pool.QueryRow(ctx, `
 SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint,
        sum(pg_stat_get_tuples_hot_updated(t))::bigint, sum(pg_stat_get_tuples_updated(t))::bigint
   FROM unnest(ARRAY['weir.deliveries'::regclass, to_regclass('weir_floor.items')]) t`).Scan(&m.wal, &m.hot, &m.update)
 	if err != nil {
 		return m, fmt.Errorf("read the server's statistics: %w", err)
 	}
-	if s.backend != 0 {
-		m.cpu, err = process.FamilyCPU(s.backend)
+	if s.Backend != 0 {
+		m.Cpu, err = process.FamilyCPU(s.Backend)
 	}
 	return m, err
 }
 
-// tab adds up the costs between on and off.
-type tab struct {
-	server *server
+// Tab adds up the costs between on and off.
+type Tab struct {
+	Server *Server
 	since  reading
-	sum    reading
+	Sum    reading
 	items  int
 	relay  process.Cost
 }
 
-func (t *tab) on(ctx context.Context) (err error) {
-	t.since, err = t.server.read(ctx)
+func (t *Tab) On(ctx context.Context) (err error) {
+	t.since, err = t.Server.read(ctx)
 	return err
 }
 
-// work starts counting CPU time here, to leave out that of the producers.
-func (t *tab) work(ctx context.Context) error {
-	now, err := t.server.read(ctx)
-	t.since.cpu = now.cpu
+// Work starts counting CPU time here, to leave out that of the producers.
+func (t *Tab) Work(ctx context.Context) error {
+	now, err := t.Server.read(ctx)
+	t.since.Cpu = now.Cpu
 	return err
 }
 
-// off adds the cost of n items. A backend reports its updates when it ends, so it has to end first.
-func (t *tab) off(ctx context.Context, n int) error {
-	now, err := t.server.read(ctx)
+// Off adds the cost of n items. A backend reports its updates when it ends, so it has to end first.
+func (t *Tab) Off(ctx context.Context, n int) error {
+	now, err := t.Server.read(ctx)
 	if err != nil {
 		return err
 	}
-	t.sum.wal += now.wal - t.since.wal
-	t.sum.hot += now.hot - t.since.hot
-	t.sum.update += now.update - t.since.update
-	t.sum.cpu += now.cpu - t.since.cpu
+	t.Sum.wal += now.wal - t.since.wal
+	t.Sum.hot += now.hot - t.since.hot
+	t.Sum.update += now.update - t.since.update
+	t.Sum.Cpu += now.Cpu - t.since.Cpu
 	t.items += n
 	return nil
 }
 
-// relayed adds the cost of a relay since before.
-func (t *tab) relayed(before, after process.Cost) {
+// Relayed adds the cost of a relay since before.
+func (t *Tab) Relayed(before, after process.Cost) {
 	t.relay.CPU += after.CPU - before.CPU
 	t.relay.MaxRSS = max(t.relay.MaxRSS, after.MaxRSS)
 }
 
-func (t *tab) expense() Expense {
+func (t *Tab) Expense() Expense {
 	return Expense{
-		WALBytes:    ratio(float64(t.sum.wal), float64(t.items)),
-		HOT:         ratio(float64(t.sum.hot), float64(t.sum.update)),
-		PostgresCPU: t.sum.cpu.Seconds(),
-		CPUPerItem:  ratio(float64((t.sum.cpu + t.relay.CPU).Microseconds()), float64(t.items)),
+		WALBytes:    Ratio(float64(t.Sum.wal), float64(t.items)),
+		HOT:         Ratio(float64(t.Sum.hot), float64(t.Sum.update)),
+		PostgresCPU: t.Sum.Cpu.Seconds(),
+		CPUPerItem:  Ratio(float64((t.Sum.Cpu + t.relay.CPU).Microseconds()), float64(t.items)),
 		RelayCPU:    t.relay.CPU.Seconds(),
 		MaxRSS:      t.relay.MaxRSS,
 	}
 }
 
-// ratio returns a/b, or 0 if b is 0.
-func ratio(a, b float64) float64 {
+// Ratio returns a/b, or 0 if b is 0.
+func Ratio(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}
@@ -119,20 +119,20 @@ type Distribution struct {
 	Max   float64 `json:"max_ms"`
 }
 
-// histogram records latencies from a microsecond to ten minutes, with three digits.
-type histogram struct{ h *hdrhistogram.Histogram }
+// Histogram records latencies from a microsecond to ten minutes, with three digits.
+type Histogram struct{ h *hdrhistogram.Histogram }
 
-func newHistogram() histogram {
-	return histogram{hdrhistogram.New(1, (10 * time.Minute).Microseconds(), 3)}
+func NewHistogram() Histogram {
+	return Histogram{hdrhistogram.New(1, (10 * time.Minute).Microseconds(), 3)}
 }
 
-// add records d. Values out of range count as the nearest limit.
-func (h histogram) add(d time.Duration) {
+// Add records d. Values out of range count as the nearest limit.
+func (h Histogram) Add(d time.Duration) {
 	us := min(max(d.Microseconds(), 1), h.h.HighestTrackableValue())
 	h.h.RecordValue(us) //nolint:errcheck // it is in the range
 }
 
-func (h histogram) summary() Distribution {
+func (h Histogram) Summary() Distribution {
 	at := func(q float64) float64 { return float64(h.h.ValueAtQuantile(q)) / 1000 }
 	return Distribution{
 		Count: h.h.TotalCount(),

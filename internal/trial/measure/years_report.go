@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"io"
@@ -41,17 +41,17 @@ func (y *Years) judge() {
 	y.Met = max(y.Ratio, y.Worst) <= y.Goal
 }
 
-// lockedWriter lets two relays share a log, which may be nil.
-type lockedWriter struct {
-	mu *sync.Mutex
-	to io.Writer
+// LockedWriter lets two relays share a log, which may be nil.
+type LockedWriter struct {
+	Mu *sync.Mutex
+	To io.Writer
 }
 
-func (w lockedWriter) Write(p []byte) (int, error) {
-	if w.to == nil {
+func (w LockedWriter) Write(p []byte) (int, error) {
+	if w.To == nil {
 		return len(p), nil
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.to.Write(p)
+	w.Mu.Lock()
+	defer w.Mu.Unlock()
+	return w.To.Write(p)
 }

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -34,13 +34,13 @@ type soakReading struct {
 	memory int64
 }
 
-// pagesReadSQL is how many pages all sessions have read in the database. A busy session reports them once a second.
-const pagesReadSQL = `(SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database())`
+// PagesReadSQL is how many pages all sessions have read in the database. A busy session reports them once a second.
+const PagesReadSQL = `(SELECT blks_hit + blks_read FROM pg_stat_database WHERE datname = current_database())`
 
 func (m *soaking) takeReading(ctx context.Context) error {
 	now := soakReading{at: time.Now(), events: m.committed.Load()}
-	err := fetch.Rows(ctx, m.pool, "read the server's statistics", `
-SELECT `+pagesReadSQL+`, (pg_current_wal_insert_lsn() - '0/0')::bigint, pg_database_size(current_database())`).
+	err := fetch.Rows(ctx, m.Pool, "read the server's statistics", `
+SELECT `+PagesReadSQL+`, (pg_current_wal_insert_lsn() - '0/0')::bigint, pg_database_size(current_database())`).
 		One(&now.pages, &now.wal, &now.size)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (m *soaking) keepSnapshot(ctx context.Context) error {
 	if err := wait.For(ctx, third); err != nil {
 		return err
 	}
-	conn, err := m.connect(ctx, nil)
+	conn, err := m.Connect(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -108,13 +108,13 @@ func (m *soaking) keepSnapshot(ctx context.Context) error {
 // intervalLatencies has a histogram for the events that were committed between each reading and the next.
 type intervalLatencies struct {
 	readings   []soakReading
-	histograms []histogram
+	histograms []Histogram
 }
 
 func (m *soaking) newIntervalLatencies() intervalLatencies {
 	l := intervalLatencies{readings: m.readings}
 	for range m.readings[1:] {
-		l.histograms = append(l.histograms, newHistogram())
+		l.histograms = append(l.histograms, NewHistogram())
 	}
 	return l
 }
@@ -122,7 +122,7 @@ func (m *soaking) newIntervalLatencies() intervalLatencies {
 func (l intervalLatencies) add(event timedEvent) {
 	next := sort.Search(len(l.readings), func(i int) bool { return l.readings[i].at.After(event.at) })
 	if next > 0 && next < len(l.readings) {
-		l.histograms[next-1].add(event.took)
+		l.histograms[next-1].Add(event.took)
 	}
 }
 
@@ -140,9 +140,9 @@ func (m *soaking) intervals(latencies intervalLatencies) (all []SoakInterval) {
 			Outage:   m.load.isDown(middle),
 			Kill:     !m.killedAt.Before(from.at) && m.killedAt.Before(to.at),
 			Rate:     events / length.Seconds(),
-			Latency:  latencies.histograms[i].summary(),
-			Pages:    ratio(float64(to.pages-from.pages), events),
-			WALBytes: ratio(float64(to.wal-from.wal), events),
+			Latency:  latencies.histograms[i].Summary(),
+			Pages:    Ratio(float64(to.pages-from.pages), events),
+			WALBytes: Ratio(float64(to.wal-from.wal), events),
 			Size:     to.size,
 			Memory:   to.memory,
 		})
@@ -166,7 +166,7 @@ func (s *Soak) intervalRows() [][]string {
 		}
 		rows = append(rows, []string{name, fmt.Sprintf("%.0f", in.Rate), fmt.Sprintf("%.2f", in.Latency.P50),
 			fmt.Sprintf("%.2f", in.Latency.P99), fmt.Sprintf("%.0f", in.Latency.Max), fmt.Sprintf("%.0f", in.Pages),
-			fmt.Sprintf("%.0f B", in.WALBytes), mebibytes(in.Size), mebibytes(in.Memory)})
+			fmt.Sprintf("%.0f B", in.WALBytes), Mebibytes(in.Size), Mebibytes(in.Memory)})
 	}
 	return rows
 }

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -15,7 +15,7 @@ func TestReportHasTheRateReached(t *testing.T) {
 	for commitTakes, want := range map[time.Duration]float64{time.Millisecond: 1000, 8 * time.Millisecond: 500} {
 		synctest.Test(t, func(t *testing.T) {
 			measure := func(ctx context.Context, rate float64) (*Soak, error) {
-				_, err := pace(ctx, rate, 1000, 1, func(context.Context, int64, int64, time.Time) error {
+				_, err := Pace(ctx, rate, 1000, 1, func(context.Context, int64, int64, time.Time) error {
 					time.Sleep(commitTakes)
 					return nil
 				})

@@ -1,4 +1,4 @@
-package bench
+package measure
 
 import (
 	"context"
@@ -40,7 +40,7 @@ UPDATE weir.audits SET next_at = now(), result = jsonb_set(result::jsonb, '{prog
 	listedDone   = `EXISTS (SELECT FROM weir.reconcilers WHERE seen_until > $1 - interval '1 hour')`
 	invoicesDue  = `UPDATE weir.reconcilers SET invoices_next_at = now();`
 	invoicesDone = `EXISTS (SELECT FROM weir.reconcilers WHERE invoices_next_at > $1 + interval '55 minutes')`
-	dailyDue     = `UPDATE weir.reconcilers SET passes = 95, invoices_progress = invoices_progress || '{"swept_at": "2000-01-01T00:00:00Z"}';`
+	DailyDue     = `UPDATE weir.reconcilers SET passes = 95, invoices_progress = invoices_progress || '{"swept_at": "2000-01-01T00:00:00Z"}';`
 	countsDue    = `UPDATE weir.audits SET next_at = now() WHERE kind LIKE 'counts/%';`
 	countsDone   = `EXISTS (SELECT FROM weir.audits WHERE kind LIKE 'counts/%' AND at > $1)`
 
@@ -48,7 +48,7 @@ UPDATE weir.audits SET next_at = now(), result = jsonb_set(result::jsonb, '{prog
 	aMinute = 66 * time.Second
 )
 
-var daily = timers{name: "24 h: cleanup, sweep of invoices", perHour: 1.0 / 24, due: roundsDue + invoicesDue + dailyDue, done: roundsDone + " AND " + invoicesDone}
+var daily = timers{name: "24 h: cleanup, sweep of invoices", perHour: 1.0 / 24, due: roundsDue + invoicesDue + DailyDue, done: roundsDone + " AND " + invoicesDone}
 
 // A start counts as often as the most frequent timers that only it can make due: sweeps and the trimming of usage. The
 // daily timers count together with the rounds that they are part of.
@@ -79,7 +79,7 @@ func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 	var output sync.Mutex
 	for i, years := range []int{1, 10} {
 		own := o
-		own.Log = lockedWriter{&output, o.Log}
+		own.Log = LockedWriter{&output, o.Log}
 		own.Progress = func(step string) {
 			output.Lock()
 			defer output.Unlock()
@@ -98,23 +98,23 @@ func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 }
 
 func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, err error) {
-	r, err := setUp(ctx, o.Options)
+	r, err := SetUp(ctx, o.Options)
 	if err != nil {
 		return h, err
 	}
-	defer func() { err = errors.Join(err, r.close()) }()
-	stripe, err := serve(0, "jobs")
+	defer func() { err = errors.Join(err, r.Close()) }()
+	stripe, err := Serve(0, "jobs")
 	if err != nil {
 		return h, err
 	}
-	defer stripe.close()
+	defer stripe.Close()
 	keep, lane := "100000h", "stripe"
 	if o.Unconfirmed {
 		keep, lane = "1600h", "broker"
 	}
-	c := relay{name: "stripe", lane: stripeLane(stripe.address, 4) + "\nkeep: " + keep, reconciles: true,
+	c := RelaySettings{Name: "stripe", Lane: StripeLane(stripe.Address, 4) + "\nkeep: " + keep, reconciles: true,
 		others: "broker: {type: 'null', keep: " + keep + "}",
-		usage:  "{keep_windows: 100000h, meters: {requests: {lane: stripe}, jobs: {lane: " + lane + "}}}"}
+		Usage:  "{keep_windows: 100000h, meters: {requests: {lane: stripe}, jobs: {lane: " + lane + "}}}"}
 
 	h.Items = years * o.Items
 	if h.Bytes, err = r.age(ctx, c, years, o); err != nil {
@@ -124,7 +124,7 @@ func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, 
 		if o.Quick && t.lasts > 0 {
 			break
 		}
-		r.step(t.name)
+		r.Step(t.name)
 		run := Run{Timers: t.name}
 		if run.Tables, err = r.fire(ctx, c, t); err != nil {
 			return h, fmt.Errorf("%s: %w", t.name, err)
@@ -141,28 +141,28 @@ func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, 
 }
 
 // age adds the history, and does what relays would have done meanwhile: packing, the first audits, and a day's cleanup.
-func (r *rig) age(ctx context.Context, c relay, years int, o YearsOptions) (b Bytes, err error) {
-	db, err := r.connect(ctx, nil)
+func (r *Rig) age(ctx context.Context, c RelaySettings, years int, o YearsOptions) (b Bytes, err error) {
+	db, err := r.Connect(ctx, nil)
 	if err != nil {
 		return b, err
 	}
 	defer db.Close(ctx)
-	r.step("adding the history")
+	r.Step("adding the history")
 	if err := addHistory(ctx, db, years, o); err != nil {
 		return b, err
 	}
-	if b, err = readBytes(ctx, db, years*o.Items); err != nil {
+	if b, err = ReadBytes(ctx, db, years*o.Items); err != nil {
 		return b, err
 	}
-	r.step("packing")
+	r.Step("packing")
 	if _, err := retention.Pack(ctx, db, "stripe"); err != nil {
 		return b, err
 	}
-	r.step("letting the relay read it for the first time")
+	r.Step("letting the relay read it for the first time")
 	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
 		return b, err
 	}
-	if _, err := db.Exec(ctx, `INSERT INTO weir.audits (kind, next_at) VALUES ('counts/`+slot+`', now())`); err != nil {
+	if _, err := db.Exec(ctx, `INSERT INTO weir.audits (kind, next_at) VALUES ('counts/`+Slot+`', now())`); err != nil {
 		return b, err
 	}
 	// A relay that sorts a long list of accepted items sends no statement for a while, and would seem to be finished.
@@ -190,21 +190,21 @@ SELECT EXISTS (SELECT FROM pg_stat_activity
 
 // fire runs a relay until the timers have fired, and returns the pages that it has read of each table and its indexes.
 // A backend reports them at the latest when it ends, so the relay is stopped.
-func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, error) {
+func (r *Rig) fire(ctx context.Context, c RelaySettings, t timers) (map[string]int64, error) {
 	var began time.Time
 	for sql := range strings.SplitSeq(strings.TrimSuffix(restSQL+";"+t.due, ";"), ";") {
-		if _, err := r.pool.Exec(ctx, sql); err != nil {
+		if _, err := r.Pool.Exec(ctx, sql); err != nil {
 			return nil, err
 		}
 	}
 	before, err := r.pages(ctx)
 	if err == nil {
-		err = r.pool.QueryRow(ctx, `SELECT now()`).Scan(&began)
+		err = r.Pool.QueryRow(ctx, `SELECT now()`).Scan(&began)
 	}
 	if err != nil {
 		return nil, err
 	}
-	relay, err := r.start(ctx, c)
+	relay, err := r.Start(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +216,7 @@ func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, er
 				return false, err
 			}
 			var works bool
-			if err := r.pool.QueryRow(ctx, worksSQL, applicationName, worked).Scan(&works); err != nil {
+			if err := r.Pool.QueryRow(ctx, worksSQL, ApplicationName, worked).Scan(&works); err != nil {
 				return false, err
 			}
 			if works {
@@ -225,7 +225,7 @@ func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, er
 			if time.Since(worked) < quietFor {
 				return false, nil
 			}
-			err = r.pool.QueryRow(ctx, `SELECT (`+restedSQL+`) AND `+t.done, began).Scan(&done)
+			err = r.Pool.QueryRow(ctx, `SELECT (`+restedSQL+`) AND `+t.done, began).Scan(&done)
 			return done, err
 		})
 	}
@@ -243,13 +243,13 @@ func (r *rig) fire(ctx context.Context, c relay, t timers) (map[string]int64, er
 
 // pages returns the hits and reads of each table with its indexes, once no relay is connected. It leaves out weir.audits
 // and weir.reconcilers, which the bench itself keeps reading: they have a few rows.
-func (r *rig) pages(ctx context.Context) (pages map[string]int64, err error) {
+func (r *Rig) pages(ctx context.Context) (pages map[string]int64, err error) {
 	err = wait.Until(ctx, 50*time.Millisecond, func() (alone bool, err error) {
-		err = r.pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name <> $1)`, applicationName).Scan(&alone)
+		err = r.Pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name <> $1)`, ApplicationName).Scan(&alone)
 		return alone, err
 	})
 	if err == nil {
-		err = r.pool.QueryRow(ctx, `
+		err = r.Pool.QueryRow(ctx, `
 SELECT json_object_agg(relname, heap_blks_hit + heap_blks_read + coalesce(idx_blks_hit + idx_blks_read, 0)
                                 + coalesce(toast_blks_hit + toast_blks_read + tidx_blks_hit + tidx_blks_read, 0))
   FROM pg_statio_user_tables
