@@ -49,6 +49,8 @@ type Case struct {
 	Item   int64  `json:"item,omitempty"`
 	// Answer is the entry of usage.unbilled.free that would end the problem. The overview joins all that have one.
 	Answer string `json:"answer,omitempty"`
+	// Decisions are the parts that a person settles with an answer of its kind.
+	Decisions []Decision `json:"decisions,omitempty"`
 
 	Since *time.Time `json:"since,omitempty"`
 	// By is when the invoice closes; with Resend, when the provider may forget an uncertain item.

@@ -2,6 +2,7 @@ package problem
 
 import (
 	"encoding/json"
+	"reflect"
 	"testing"
 )
 
@@ -9,7 +10,7 @@ import (
 func TestJSONOfEarlierReleases(t *testing.T) {
 	var theirs Case
 	err := json.Unmarshal([]byte(`{"kind": "usage", "level": "bad", "text": "wrong", "fix": "mend it"}`), &theirs)
-	if err != nil || theirs != New("usage", Bad, "mend it", "wrong") {
+	if err != nil || !reflect.DeepEqual(theirs, New("usage", Bad, "mend it", "wrong")) {
 		t.Errorf("got %+v, %v", theirs, err)
 	}
 }

@@ -32,6 +32,8 @@ type Kind struct {
 	Money bool
 	// Title says in a few words what is wrong, and Cause in one sentence how that comes about.
 	Title, Cause string
+	// Answers are the ways in which a person settles its cases, in the order of their buttons: see Case.Offer.
+	Answers []*Answer
 }
 
 var catalogue = map[string]*Kind{}
@@ -62,6 +64,12 @@ func (k *Kind) Named(name string) *Kind {
 func (k *Kind) New(fix, format string, args ...any) Case {
 	c := Case{Code: k.Code, Unbilled: k.Money, Text: sanitize.Line(fmt.Sprintf(format, args...)), Fix: sanitize.Line(fix)}
 	return c.As(k.Severity)
+}
+
+// Kind returns the case's entry in the catalogue. A code that another release has stored may have none, and is then its
+// own title.
+func (c Case) Kind() *Kind {
+	return cmp.Or(catalogue[c.Code], catalogue[c.Family()+".*"], &Kind{Code: c.Code, Title: c.Code})
 }
 
 // Is reports whether a case is of one of the kinds.
