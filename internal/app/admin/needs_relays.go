@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/keyaccount"
@@ -80,7 +81,7 @@ func reported(f *Flow) []problem.Case {
 		for _, p := range deref(r.Report).Problems {
 			same := func(q problem.Case) bool {
 				q.Since = p.Since
-				return q == p
+				return reflect.DeepEqual(q, p)
 			}
 			if !slices.ContainsFunc(all, same) {
 				all = append(all, p)
