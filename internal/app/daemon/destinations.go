@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -39,7 +40,7 @@ func (d *destination) latest() []problem.Case {
 // note keeps the results of a check, and logs those that are new.
 func (d *destination) note(found []problem.Case) {
 	for _, p := range found {
-		if slices.Contains(d.latest(), p) {
+		if slices.ContainsFunc(d.latest(), func(known problem.Case) bool { return reflect.DeepEqual(known, p) }) {
 			continue
 		}
 		log := d.log.With("code", p.Name())
