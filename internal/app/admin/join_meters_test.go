@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"reflect"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/problem"
@@ -27,7 +28,7 @@ func TestJoinMeters(t *testing.T) {
 		t.Errorf("the joined problem is %+v", got[0])
 	}
 	for i, want := range apart {
-		if got[1+i] != want {
+		if !reflect.DeepEqual(got[1+i], want) {
 			t.Errorf("got %+v, want %+v", got[1+i], want)
 		}
 	}
