@@ -79,10 +79,12 @@ func (w *watched) shows(levels map[string]doctor.Level) map[string]problem.Case 
 		problems[p.Code] = p
 	}
 	for code, level := range levels {
+		p := problems[code]
+		series := fmt.Sprintf(`weir_problems{code=%q,exporter=%q,level=%q,severity=%q}`, code, p.Lane, level, p.Severity())
 		for where, shown := range map[string]bool{
-			"the metric":  strings.Contains(metrics, fmt.Sprintf(`weir_problems{code=%q,level=%q}`, code, level)),
+			"the metric":  strings.Contains(metrics, series),
 			"the console": strings.Contains(page, `data-code="`+code+`"`),
-			"status":      problems[code].Verdict() == string(level),
+			"status":      p.Verdict() == string(level),
 			"doctor":      slices.ContainsFunc(findings, func(f doctor.Finding) bool { return f.Code == code && f.Level == level }),
 		} {
 			if !shown {

@@ -103,14 +103,16 @@ func withEarlier(found, earlier []problem.Case) []problem.Case {
 func (w *healthWatch) scrape(s metric.Scrape) {
 	s.Value("problems_checked", metric.Flag(w.checked.Load()),
 		"0 from a relay's start until it has first read the open problems, then 1.")
-	problems := s.Series("problems", "Open problems, as weir status and weir doctor list them, by code and level: "+
-		"fail, warn, note. Take the maximum over relays.", "code", "level")
-	counts := map[problemKey]float64{}
+	problems := s.Series("problems", "Open problems, as weir status and weir doctor list them, by code, exporter (empty "+
+		"unless it is about one lane), severity: note, warning, ticket, page, and weir doctor's level: note, warn, fail. "+
+		"Take the maximum over relays.", "code", "exporter", "severity", "level")
+	type labels struct{ code, lane, severity, level string }
+	counts := map[labels]float64{}
 	for _, p := range *cmp.Or(w.open.Load(), new([]problem.Case)) {
-		counts[problemKey{code: p.Code, verdict: p.Verdict()}]++
+		counts[labels{code: p.Code, lane: p.Lane, severity: string(p.Severity()), level: p.Verdict()}]++
 	}
-	for key, n := range counts {
-		problems(n, key.code, key.verdict)
+	for l, n := range counts {
+		problems(n, l.code, l.lane, l.severity, l.level)
 	}
 }
 

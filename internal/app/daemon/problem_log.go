@@ -75,7 +75,8 @@ func (l *problemLog) logFound(ctx context.Context, key problemKey, p problem.Cas
 	if byPart {
 		level = slog.LevelDebug
 	}
-	l.log.Log(ctx, level, "problem found", "code", p.Code, "doctor", p.Verdict(), "what", p.Text, "fix", p.More())
+	l.log.Log(ctx, level, "problem found", "code", p.Code, "severity", p.Severity(), "doctor", p.Verdict(),
+		"what", p.Text, "fix", p.More())
 }
 
 func (l *problemLog) logGone(ctx context.Context, code string, logged loggedProblem) {
@@ -88,4 +89,4 @@ func (l *problemLog) logGone(ctx context.Context, code string, logged loggedProb
 }
 
 // problemKey tells a problem from others. Its text may change, as with an age or a count.
-type problemKey struct{ code, verdict, lane, meter string }
+type problemKey struct{ code, lane, meter string }

@@ -126,12 +126,13 @@ type fields Case
 // encoded is a Case in JSON.
 type encoded struct {
 	fields
-	Fails bool `json:"fails_doctor"`
+	Severity Severity `json:"severity"`
+	Fails    bool     `json:"fails_doctor"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (p Case) MarshalJSON() ([]byte, error) {
-	return json.Marshal(encoded{fields: fields(p), Fails: p.Fails()})
+	return json.Marshal(encoded{fields: fields(p), Severity: p.Severity(), Fails: p.Fails()})
 }
 
 // UnmarshalJSON implements json.Unmarshaler. What an earlier release has stored may have only a kind and a level.

@@ -17,7 +17,7 @@ func TestJSONOfEarlierReleases(t *testing.T) {
 
 func TestJSON(t *testing.T) {
 	text, err := json.Marshal(Case{Code: "subscription.held", Level: Warn, Unbilled: true, Text: "held", Cause: "why", Fix: "how"})
-	const want = `{"code":"subscription.held","level":"warn","unbilled":true,"text":"held","cause":"why","fix":"how","fails_doctor":true}`
+	const want = `{"code":"subscription.held","level":"warn","unbilled":true,"text":"held","cause":"why","fix":"how","severity":"ticket","fails_doctor":true}`
 	if err != nil || string(text) != want {
 		t.Errorf("got %s, %v", text, err)
 	}
