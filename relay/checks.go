@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -119,7 +120,7 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	for _, s := range found {
 		if !slices.ContainsFunc(known, func(k checkpoint.ForgottenSlot) bool { return k.Name == s.Name }) {
 			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix(),
-				"problem", "slot.unused")
+				"problem", deliver.SlotUnused.Code)
 		}
 	}
 }

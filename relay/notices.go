@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
 )
@@ -45,7 +47,7 @@ func (n *notices) on(e event) {
 		if e.Isolated {
 			n.log.Warn("key isolated, since the provider fails for it", "item", e.items[0].ID, "tenant", e.items[0].TenantKey,
 				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent",
-				"problem", "delayed.failing")
+				"problem", deliver.Failing.Code)
 		}
 		n.failure(e)
 		n.pause(e.News, e.probe, e.at)
@@ -60,7 +62,7 @@ func (n *notices) on(e event) {
 	case outcomesLate:
 		n.log.Warn("late outcomes discarded", "items", int(e),
 			"hint", "their items were claimed again or finished since; if this happens often, lengthen the lease",
-			"problem", "stale.outcomes")
+			"problem", deliver.StaleOutcomes.Code)
 	case outcomesLost:
 		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
 	case laneResumed:
@@ -116,7 +118,7 @@ func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 		return
 	}
 	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
-		"problem", "reason.items queue.items")
+		"problem", problem.Codes(deliver.Queued, deliver.AlsoQueued))
 	s.told, s.items = now, 0
 }
 
@@ -137,7 +139,7 @@ func (n *notices) failure(e callJudged) {
 	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
 		n.stuck = e.at
 		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
-			"hint", "weir keeps trying; weir show has its attempts", "problem", "delayed.failing")
+			"hint", "weir keeps trying; weir show has its attempts", "problem", deliver.Failing.Code)
 	case e.at.Sub(n.failures[code]) >= sayAgain:
 		if n.failures == nil {
 			n.failures = map[string]time.Time{}
@@ -163,7 +165,7 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 	switch {
 	case after.Paused == "":
 		if n.paused && after.Was != "" {
-			n.log.Info("lane sends again", "reason", after.Was, "problem", "paused.lane")
+			n.log.Info("lane sends again", "reason", after.Was, "problem", deliver.CantSend.Code)
 			n.paused = false
 		}
 		return
@@ -181,7 +183,7 @@ func (n *notices) logPause(reason, code, detail string, now time.Time) {
 	n.pauses[reason] = now
 	n.paused = true
 	n.log.Warn("lane can't send", "reason", reason, "code", code, "detail", detail, "hint", "its items wait and keep their attempts",
-		"problem", "paused.lane")
+		"problem", deliver.CantSend.Code)
 }
 
 // duplicates logs items that the provider had before any relay of this database can have sent them. An identifier
@@ -203,7 +205,7 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
 			n.doubled = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
-				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", "copy.identities")
+				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", deliver.SentElsewhere.Code)
 		}
 	}
 }

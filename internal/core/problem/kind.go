@@ -34,6 +34,9 @@ type Kind struct {
 	Title, Cause string
 	// Answers are the ways in which a person settles its cases, in the order of their buttons: see Case.Offer.
 	Answers []*Answer
+	// Until says what ends a note that doesn't end by itself, as in "you resume it".
+	Until string
+	Topic
 }
 
 var catalogue = map[string]*Kind{}
@@ -52,6 +55,27 @@ func Catalogue() []*Kind {
 	return slices.SortedFunc(maps.Values(catalogue), func(a, b *Kind) int { return cmp.Compare(a.Code, b.Code) })
 }
 
+// Lookup returns the kind of a code. One that another release has stored may have none, and is then its own title.
+func Lookup(code string) *Kind {
+	family, name, _ := strings.Cut(code, ".")
+	switch all := catalogue[family+".*"]; {
+	case catalogue[code] != nil:
+		return catalogue[code]
+	case all != nil:
+		return all.Named(name)
+	}
+	return &Kind{Code: code, Title: code}
+}
+
+// Codes returns the value of the attribute "problem", by which a line of the log says what it is about.
+func Codes(kinds ...*Kind) string {
+	var codes []string
+	for _, k := range kinds {
+		codes = append(codes, k.Code)
+	}
+	return strings.Join(codes, " ")
+}
+
 // Named returns a member of a family whose names weir can't list, since a destination or a check chooses them. Such a
 // family is declared with the name *.
 func (k *Kind) Named(name string) *Kind {
@@ -66,11 +90,14 @@ func (k *Kind) New(fix, format string, args ...any) Case {
 	return c.As(k.Severity)
 }
 
-// Kind returns the case's entry in the catalogue. A code that another release has stored may have none, and is then its
-// own title.
-func (c Case) Kind() *Kind {
-	return cmp.Or(catalogue[c.Code], catalogue[c.Family()+".*"], &Kind{Code: c.Code, Title: c.Code})
-}
+// Kind returns the case's entry of the catalogue.
+func (c Case) Kind() *Kind { return Lookup(c.Code) }
+
+// Pages reports whether the case needs somebody now.
+func (c Case) Pages() bool { return c.Severity() == Page }
+
+// Needy reports whether the case is more than a note.
+func (c Case) Needy() bool { return c.Fails() || c.Severity() == Warning }
 
 // Is reports whether a case is of one of the kinds.
 func (c Case) Is(kinds ...*Kind) bool {

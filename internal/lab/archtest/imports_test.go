@@ -74,7 +74,7 @@ var bans = []ban{
 	},
 	{
 		packages: "./... !./relay !./internal/engine/deliver/...",
-		imports:  "./internal/engine/deliver/... !./internal/engine/deliver/host !./internal/engine/deliver/schedule",
+		imports:  "./internal/engine/deliver/*/... !./internal/engine/deliver/host !./internal/engine/deliver/schedule",
 		why:      "these are the parts of a relay, and only a relay runs them",
 	},
 	{

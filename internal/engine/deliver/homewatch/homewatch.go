@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 	"github.com/weir-relay/weir/machine"
 )
@@ -244,7 +245,7 @@ func (h *Watch) Update(store *machine.Store, status Status) {
 	defer h.mu.Unlock()
 	if status.Away && h.status != status {
 		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History, "hint", "the original may be alive: run weir adopt",
-			"problem", "trouble.copy")
+			"problem", deliver.OnACopy.Code)
 	}
 	if h.store != nil && store != nil && h.store.Home() == store.Home() {
 		store = h.store

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/sums"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -107,7 +108,7 @@ func (k *Keeper) noteClearing(ctx context.Context, failure *atomic.Pointer[strin
 		if failure.Swap(&why) == nil {
 			k.lane.Peers.Hurry()
 			k.lane.Log.Error("old items wait, since the provider's sums can't be read", "error", err, "retrying", true,
-				"problem", "trouble.lane")
+				"problem", deliver.OldItemsWait.Code)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
 )
 
@@ -113,7 +114,7 @@ func (p *Presence) Report(ctx context.Context) error {
 	for _, lane := range unserved {
 		if !slices.Contains(waiting, lane) {
 			p.log.Error("items wait for a lane that no relay has", "lane", lane, "hint", "add the lane to the configuration, or correct the producer's column exporter",
-				"problem", "unserved.lane")
+				"problem", deliver.Unserved.Code)
 		}
 	}
 	return nil

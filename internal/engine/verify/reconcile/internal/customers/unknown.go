@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
@@ -115,7 +116,7 @@ func RejectUnknown(ctx context.Context, r *lane.Run, customers []string, spend f
 		if n > 0 {
 			rejected[customer] = n
 			r.Config.Logger.Warn("reconcile: the provider has no such customer, and has dropped its events",
-				"customer", customer, "items", n, "hint", "run weir queue", "problem", "reason.items")
+				"customer", customer, "items", n, "hint", "run weir queue", "problem", deliver.Queued.Code)
 		}
 		if errors.Is(err, lane.ErrDenied) || errors.Is(err, lane.ErrInquiries) {
 			break
