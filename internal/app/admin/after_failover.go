@@ -4,24 +4,26 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
 
 // failoverEchoes is how long after a failover the relays may still report its effects.
-const failoverEchoes = 10 * time.Minute
+const failoverEchoes = monitor.TicketNotice + 5*time.Minute
 
 // noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning or note says what to do.
 func (f *Flow) noteFailoverEffects(all []problem.Case) {
 	recent := func(p problem.Case) bool {
-		tellsOfOne := p.Code == "doubt.lost_commits" && p.Level == problem.Warn || p.Code == "slot.former_primary"
+		tellsOfOne := p.Code == "doubt.lost_commits" && p.Needy() || p.Is(deliver.FormerPrimary)
 		return tellsOfOne && p.Since != nil && f.Age(*p.Since) < failoverEchoes
 	}
 	if !slices.ContainsFunc(all, recent) {
 		return
 	}
 	for i, p := range all {
-		if p.Code == "slot.recreated" || p.Code == "stale.outcomes" {
-			all[i].Level = problem.Info
+		if p.Is(deliver.SlotRecreated, deliver.StaleOutcomes) {
+			all[i] = p.As(problem.Note)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
@@ -56,12 +55,5 @@ func (l *Lane) adviseOnBusyCalls(age time.Duration) {
 	advice := fmt.Sprintf("All its calls are in use, %d in each relay, and they send %.0f items a second. If the destination "+
 		"can take more at once, set `lanes.%s.%s.concurrency` to %.0f.",
 		calls, *l.Sent, l.Lane, l.Settings.Type, math.Ceil(factor*float64(calls)))
-	switch {
-	case l.Delay != nil && l.Delay.Code == "delayed.behind":
-		l.Delay.Fix = advice + " " + l.Delay.Fix
-	case l.Delay == nil && l.Waiting != nil:
-		problem := problem.New("delayed.behind", problem.Info, advice,
-			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
-		l.Delay = &Delay{Case: problem.In(l.Lane), Brief: "behind"}
-	}
+	l.advise(advice, problem.Note, age)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -66,7 +67,7 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
 		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
 		"by default, only positive integers for a sum or a count do, with a live key, and while weir reads the error reports.", deref(l.Sent))
-	level := problem.Info
+	severity := problem.Note
 	if failure := l.streamFailure(); failure != "" {
 		wait := "Its items wait for single calls, since Stripe's meter event stream takes none"
 		if l.Streamed {
@@ -77,18 +78,22 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 			"relays reach the stream's host. They then go on by themselves."
 		hasBacklog := float64(deref(l.Waiting)) > busyCustomerBacklog*max(deref(l.Sent), 1)
 		if age >= streamFailsAfter && (hasBacklog || l.Streamed) {
-			level = problem.Warn
+			severity = problem.Warning
 		}
 	}
+	l.advise(advice, severity, age)
+}
+
+// advise adds a cure to the delay of a lane that is behind for no other known cause, or else names its backlog.
+func (l *Lane) advise(advice string, least problem.Severity, age time.Duration) {
 	switch {
-	case l.Delay != nil && l.Delay.Code == "delayed.behind":
+	case l.Delay != nil && l.Delay.Is(deliver.Behind):
 		l.Delay.Fix = advice + " " + l.Delay.Fix
-		if l.Delay.Level == problem.Info {
-			l.Delay.Level = level
+		if least.Exceeds(l.Delay.Severity()) {
+			l.Delay.Case = l.Delay.As(least)
 		}
 	case l.Delay == nil && l.Waiting != nil:
-		problem := problem.New("delayed.behind", level, advice,
-			"Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
-		l.Delay = &Delay{Case: problem.In(l.Lane), Brief: "behind"}
+		p := deliver.Behind.New(advice, "Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
+		l.Delay = &Delay{Case: p.In(l.Lane).As(least), Brief: "behind"}
 	}
 }

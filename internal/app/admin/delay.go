@@ -8,17 +8,20 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
 const (
-	// behindAfter is the age of an open item that needs a person, as in the alert WeirBehind.
+	// behindAfter is the age of an open item that needs a person now.
 	behindAfter = 5 * time.Minute
 	// outageAfter is how long a lane may be paused, or several keys may fail while nothing is accepted, before that
 	// needs a person. Too few keys never open the breaker.
 	outageAfter = time.Minute
-	// longPause is how long a paused lane or a failing key is left to recover by itself.
-	longPause = time.Hour
+	// longPause is how long a lane may be paused before somebody should look, even if nothing waits for long.
+	longPause = 10 * time.Minute
+	// catchUpTime is how long a lane of messages may be behind after a person's pause.
+	catchUpTime = 10 * time.Minute
 	// keysOfAPause is how many failing keys open the breaker.
 	keysOfAPause = 5
 )
@@ -27,6 +30,12 @@ const (
 type Delay struct {
 	problem.Case
 	Brief string // for a table
+}
+
+// passes makes a note of a delay that may end by itself.
+func (d *Delay) passes() {
+	d.Case = d.As(problem.Note)
+	d.By = nil
 }
 
 // progress is how the relays of a lane get on with its open items.
@@ -78,28 +87,32 @@ func (p progress) cause() string {
 	return p.longest.Code + ": " + strings.ReplaceAll(p.longest.Detail, "`", "'")
 }
 
-// delay returns nil if the items flow.
+// mayHaveDied is the delay of a lane whose relays have left the log without a word.
+func (l *Lane) mayHaveDied() *Delay {
+	p := deliver.MayHaveDied.New("It has stopped reading the WAL, and hasn't said why. Check that `weir run` runs.",
+		"The relay of lane `%s` may have died. %s.", l.Lane, openItems(l, "waits", "wait")).In(l.Lane)
+	p.Item = l.First
+	p.By = l.Closes
+	return &Delay{Case: p, Brief: "its relay may have died"}
+}
+
+// delay returns nil if the items flow. It is at most a warning: rank makes it page once the lane is behind.
 func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
 	d := &Delay{Brief: "behind"}
-	d.Case = problem.New("delayed.behind", problem.Warn,
+	d.Case = deliver.Behind.New(
 		fmt.Sprintf("`weir show %d` says what holds that item up, and `weir top` how fast the lane sends.", p.First),
-		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age))
+		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age)).As(problem.Warning)
 	d.Subject = problem.Subject{Lane: p.Lane, Customer: p.longest.Key}
 	d.Item = p.First
 	d.By = p.Closes
 	if p.failing > 0 {
-		d.Code = "delayed.failing"
-		d.Broken = min(age, now.Sub(p.longest.Since)) > longPause
+		d.Code = deliver.Failing.Code
 		d.Brief = "failing for " + units.Plural(p.failing, "key")
 		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.cause())
 	}
 	known := reasons[p.longest.Code]
 	switch {
-	case !p.alive:
-		d.Code = "delayed.no_relay"
-		d.Brief, d.Text = "its relay may have died", fmt.Sprintf("The relay of lane `%s` may have died. Items wait.", p.Lane)
-		d.Fix = "It has stopped reading the log, and hasn't said why. Check that `weir run` runs."
 	case known.place == inBroker && min(age, now.Sub(p.longest.Since)) > outageAfter: // it won't pass by itself
 		d.Text = fmt.Sprintf("Items of lane `%s` wait, since their sends fail with `%s`.", p.Lane, p.cause())
 		d.Fix = known.mend + ". They then go on by themselves."
@@ -111,28 +124,27 @@ func (p progress) delay(now time.Time) *Delay {
 		}
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
-		d.Code = "delayed.doubled"
-		d.Level = problem.Info
-		d.By = nil
+		d.Code = deliver.Doubled.Code
+		d.passes()
 		d.Brief = "holds a customer's usage"
 		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
 		d.Fix = "Once only one is left, relays send it by themselves within half an hour. If a period or a contract " +
 			"has just ended, they first wait until its draft invoice can't take it."
 	case p.hangs():
-		d.Code = "delayed.unanswered"
+		d.Code = deliver.Unanswered.Code
 		d.Since = &p.unanswered
 		d.Brief = "no call is answered"
 		d.Text = fmt.Sprintf("Lane `%s` has had no answer from %s for %s.", p.Lane, p.provider, units.Age(now.Sub(p.unanswered)))
 		d.Fix = "weir keeps trying. If this lasts, check whether " + p.provider + " is down, and whether the relays' hosts " +
 			"reach the lane's URL."
 		if now.Sub(p.unanswered) <= outageAfter && age <= behindAfter {
-			d.Level = problem.Info
-			d.By = nil
+			d.passes()
 		}
 	case p.failing == 0 && age <= behindAfter:
 		return nil
 	case age <= behindAfter:
-		d.Level, d.By, d.Text = problem.Info, nil, fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
+		d.passes()
+		d.Text = fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
 	case p.failing == 0 && p.catchUp > 0:
 		d.Fix = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + ". " + d.Fix
 	}

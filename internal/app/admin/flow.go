@@ -12,12 +12,12 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
-	"github.com/weir-relay/weir/replication"
 )
 
 // Flow is how items flow through relays and lanes, as the database knows it. What isn't known is nil.
@@ -36,7 +36,9 @@ type Flow struct {
 
 	billing   provider.Provider // of the lanes that relays run, or else of the settings
 	types     laneTypes
-	mutedRole string // see monitor.MutedRole; only read if all relays have fallen silent
+	controls  map[string]control.Lane
+	mutedRole string     // see monitor.MutedRole; only read if all relays have fallen silent
+	attended  *time.Time // see monitor.Attended; only read if no relay runs
 }
 
 // Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
@@ -76,7 +78,7 @@ type LaneRelay struct {
 }
 
 // Flow reads the relays, the slot and the lanes, in four statements, or five if no relay reads the slot. Outbox
-// tables and pauses take more.
+// tables, pauses and a time without relays take more.
 func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	f = &Flow{}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
@@ -84,6 +86,9 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	}
 	if f.fellSilent() {
 		f.mutedRole, _ = monitor.MutedRole(ctx, db) // some servers hide pg_stat_activity, and the rest must still show
+	}
+	if !f.Runs() {
+		f.attended, _ = monitor.Attended(ctx, db) // the relays' reports tell most of it
 	}
 	name := db.Settings.Replication.Slot
 	slot := db.ownSlot
@@ -116,7 +121,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 		r := &f.Relays[i]
 		started = append(started, r.StartedAt)
 		// An idle relay that was killed would go unnoticed for longer.
-		if r.Report != nil && r.Report.Stream.Mode == replication.Streaming && f.Slot.Exists && !f.Slot.Active {
+		if r.Streamed && !r.Silent && f.Slot.Exists && !f.Slot.Active {
 			r.Report, r.Gone = nil, true
 		}
 		for name := range r.Lanes {
@@ -219,7 +224,11 @@ func (f *Flow) add(l *Lane) {
 	if l.Paused != nil && l.Since != nil && l.MendsItself() && failsForSome(l.Paused) {
 		l.Paused = nil
 	}
-	if l.Since != nil && l.Standstill() == "" {
+	switch {
+	case l.Standstill() != "":
+	case !l.progress().alive:
+		l.Delay = l.mayHaveDied()
+	case l.Since != nil:
 		l.Delay = l.progress().delay(f.Now)
 		l.adviseOnBusyCustomer(f.Age(*l.Since))
 		l.adviseOnBusyCalls(f.Age(*l.Since))
@@ -294,8 +303,10 @@ func (l *Lane) Level() problem.Level {
 		return problem.Bad
 	case l.HaltedBy != 0 || l.Paused != nil || l.PausedBy != nil:
 		return problem.Warn
+	case l.Delay != nil && l.Delay.Needy():
+		return problem.Warn
 	case l.Delay != nil:
-		return l.Delay.Level
+		return problem.Info
 	case l.StalledInTable():
 		return problem.Warn
 	}

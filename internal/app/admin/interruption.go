@@ -170,12 +170,12 @@ func (f *Flow) laneInterruption(l *Lane) (interruption, bool) {
 			stop.extent = stopsSome
 			stop.since = l.Paused.Pause.Since
 		}
+	case l.Runs() && !p.alive:
+		stop.why = "the relay may have died"
 	case waiting == nil:
 		return stop, false
 	case !l.Runs():
 		stop.why = "no relay runs the lane"
-	case !p.alive:
-		stop.why = "the relay may have died"
 	case l.Since != nil && p.failing > 0 && !p.sentSince(p.newest):
 		stop.why = "sends fail with " + cmp.Or(p.longest.Code, "errors") + keepsTrying
 	case p.hangs() && l.Since != nil:

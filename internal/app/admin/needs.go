@@ -10,14 +10,17 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
 
 // needsOf returns the open problems, the most urgent first.
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []problem.Case) []problem.Case {
-	all := append([]problem.Case{}, slices.Concat(unserved(f), losses(f, s), invoices,
-		troubles(f), announced(f), operatorPauses(f), standstills(f), decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
+	all := append([]problem.Case{}, slices.Concat(
+		noRelay(f), unserved(f), losses(f, s), invoices, troubles(f), announced(f), operatorPauses(f), standstills(f),
+		decisions(f, s, queue), differences(s, f.Provider()), s.Problems, reported(f), deadRelays(f), slotAtRisk(f),
+		unverifiable(f), polling(f))...)
 	all = slices.DeleteFunc(all, f.followsFromPause)
 	all = append(all, waitsBeforeItems(f, all)...)
 	f.noteFailoverEffects(all)
@@ -25,37 +28,27 @@ func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []problem.Case
 	return all
 }
 
-// openItems is agreeing for a lane's open items, whose number may not be known.
+// openItems is agreeing for a lane's open items, whose number may not be known, or be that of an older checkpoint.
 func openItems(l *Lane, one, many string) string {
-	if l.Waiting == nil {
-		return "Items " + many
+	switch n := deref(l.Waiting); {
+	case n > 0:
+		return agreeing(n, "item "+one, "items "+many)
+	case l.Waiting != nil && l.Since == nil:
+		return "No item " + one
 	}
-	return agreeing(*l.Waiting, "item "+one, "items "+many)
+	return "Items " + many
 }
 
+// unserved returns the lanes whose items no relay sends. If none runs at all, those are the ones that the settings lack.
 func unserved(f *Flow) (all []problem.Case) {
-	if f.mutedRole != "" {
-		return []problem.Case{problem.New("trouble.privileges", problem.Bad,
-			"Have the owner run `weir migrate roles`; `weir doctor` lists what is missing. The relays then continue by themselves.",
-			"Relays are connected, but their role `%s` has lost privileges, so they can't report. Nothing is lost.", f.mutedRole)}
-	}
-	if !f.Runs() {
-		n := problem.Case{Code: "stopped.relays", Level: problem.Bad, Text: "No relay runs. Nothing is lost; nothing is sent either.", Fix: "Start `weir run`: it continues where it stopped."}
-		if f.fellSilent() {
-			n.Fix += " If it still runs, it is cut off from Postgres, and its log says why."
-		}
-		if f.Last != nil {
-			n.Since, n.Fix = &f.Last.At, fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.Fix)
-		}
-		all = append(all, n)
-	}
 	for _, l := range f.Lanes {
-		if l.Runs() || l.Since == nil || !f.Runs() && !l.Unknown() {
+		if l.Runs() || l.Muted || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := problem.Case{Code: "unserved.lane", Level: problem.Bad, Broken: l.Unknown(), Since: l.Since, By: l.Closes,
-			Text: fmt.Sprintf("%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane),
-			Fix:  "Configure the lane, or correct the producer's `exporter`."}.In(l.Lane)
+		n := deliver.Unserved.New("Configure the lane, or correct the producer's `exporter`.",
+			"%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane).In(l.Lane)
+		n.Since = l.Since
+		n.By = l.Closes
 		if l.Source != "" {
 			n.Fix = fmt.Sprintf("The first is from source `%s`. %s", l.Source, n.Fix)
 		}
@@ -78,30 +71,35 @@ func usageDrift(f *Flow) bool {
 }
 
 func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
-	lost := func(code, text, more string) {
-		all = append(all, problem.Case{Code: code, Level: problem.Bad, Text: text, Fix: more})
-	}
 	if s.Unstaged > 0 {
-		lost("lost.unstaged", agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")+" never sent.",
-			"The outbox's triggers didn't run. Run `weir mend`.")
+		all = append(all, deliver.Unstaged.New("The outbox's triggers didn't run. Run `weir mend`.",
+			"%s never sent.", agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")))
 	}
 	if s.Orphaned > 0 {
-		lost("lost.orphaned", agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")+", so there is nothing to send.",
-			"Find out who deletes rows of `weir.outbox`, and run `weir mend`. Enqueue only the items that their destination lacks, with their earlier `subject_ref`.")
+		all = append(all, deliver.Orphaned.New("Find out who deletes rows of `weir.outbox`, and run `weir mend`. "+
+			"Enqueue only the items that their destination lacks, with their earlier `subject_ref`.",
+			"%s, so there is nothing to send.", agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")))
 	}
 	if n := countDrift(f); n > 0 {
-		all = append(all, problem.Case{Code: "counts.drift", Level: problem.Warn, Text: "The counts of states were off by " + agreeing(n, "item", "items") + ". That affects no item.",
-			Fix: "Find out who changes or deletes rows of `weir.deliveries`. The counts are corrected, and this notice disappears after the next audit."})
+		all = append(all, deliver.CountsDrift.New("Find out who changes or deletes rows of `weir.deliveries`. "+
+			"The counts are corrected, and this notice disappears after the next audit.",
+			"The counts of states were off by %s. That affects no item.", agreeing(n, "item", "items")))
 	}
 	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Code == "usage.drift" })
-	if s.Unplaced != 0 || usageDrift(f) && !located {
-		lost("lost.usage", "The rows of usage differ from what the windows have.", "`weir usage status` and `weir usage audit` say where.")
-		all[len(all)-1].Broken = s.Unplaced > 0 // no window will bill those rows
+	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
+		p := deliver.Unplaced.New("`weir usage status` and `weir usage audit` say where.",
+			"The rows of usage differ from what the windows have.")
+		if !drifts && s.Unplaced < 0 { // no row is left without a window
+			p = p.As(problem.Warning)
+		}
+		all = append(all, p)
 	}
 	if len(s.Twice) > 0 {
-		all = append(all, problem.Case{Code: "twice.resent", Level: problem.Bad, Item: s.Twice[0],
-			Text: agreeing(int64(len(s.Twice)), "item was", "items were") + " sent again when the provider may have forgotten the first time.",
-			Fix:  "This notice disappears when the provider's sums agree. If they are too high, correct the bill there, unless somebody has done so, and acknowledge the hour."})
+		p := deliver.Resent.New("This notice disappears when the provider's sums agree. If they are too high, correct the "+
+			"bill there, unless somebody has done so, and acknowledge the hour.",
+			"%s sent again when the provider may have forgotten the first time.", agreeing(int64(len(s.Twice)), "item was", "items were"))
+		p.Item = s.Twice[0]
+		all = append(all, p)
 	}
 	return all
 }
@@ -114,7 +112,7 @@ func troubles(f *Flow) (all []problem.Case) {
 		switch i := slices.IndexFunc(all, same); {
 		case i < 0:
 			all = append(all, n)
-		case n.Broken && !all[i].Broken, n.Level != problem.Info && all[i].Level == problem.Info:
+		case n.Severity().Exceeds(all[i].Severity()):
 			all[i] = n
 		}
 	}
@@ -123,31 +121,41 @@ func troubles(f *Flow) (all []problem.Case) {
 			continue
 		}
 		if r.Report.Away != "" {
-			add(problem.Case{Code: "trouble.copy", Level: problem.Bad, Text: fmt.Sprintf("`%s` sends nothing from this copy of the database.", r.Owner), Fix: r.Report.Away + "."})
+			add(deliver.OnACopy.New(r.Report.Away+".", "`%s` sends nothing from this copy of the database.", r.Owner))
 		}
 		for _, t := range r.Report.Troubles {
-			if t.Step == relay.StepPlace && sendsElsewhere(r.Lanes[t.Lane]) { // announced has it
-				continue
+			if t.Step != relay.StepPlace || !sendsElsewhere(r.Lanes[t.Lane]) { // announced has that
+				add(failingStep(r.Owner, t, f.Now))
 			}
-			if waitsBriefly(t, f.Now) {
-				add(problem.New("trouble."+string(t.Step), problem.Info, "It tries again by itself. If the lock lasts, this names its holder.",
-					"No action needed: a lock has kept `%s` from %s for a moment.", r.Owner, t.Step.Work()).In(t.Lane))
-				continue
-			}
-			n := problem.Case{Code: "trouble." + string(t.Step), Level: problem.Warn, Since: &t.Since, Text: fmt.Sprintf("`%s` fails at %s.", r.Owner, t.Step.Work()),
-				Cause: t.Error, Fix: cmp.Or(t.Fix, "look up this error in Postgres's log, which has the statement that fails")}.In(t.Lane)
-			if t.Blocks() {
-				n.Level, n.Text = problem.Bad, n.Text+" Items wait."
-			}
-			n.Broken = t.Blocks() && t.Lasts(f.Now) || t.Step == relay.StepRow
-			add(n)
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			add(problem.Case{Code: "trouble.counting", Level: problem.Bad, Broken: true, Text: fmt.Sprintf("`%s` can't count usage. The rows are kept.", r.Owner),
-				Cause: u.Error, Fix: "follow the steps for WeirUsageFails in docs/runbook/bills.md"})
+			n := deliver.CountingFails.New("correct what the error names; the relay tries again by itself",
+				"`%s` can't count usage. The rows are kept.", r.Owner)
+			n.Cause = u.Error
+			add(n)
 		}
 	}
 	return all
+}
+
+// failingStep describes a trouble of a relay. At first, it may be only a connection that was cut once.
+func failingStep(owner string, t relay.Trouble, now time.Time) problem.Case {
+	kind := deliver.StepFails(string(t.Step))
+	if waitsBriefly(t, now) {
+		return kind.New("It tries again by itself. If the lock lasts, this names its holder.",
+			"No action needed: a lock has kept `%s` from %s for a moment.", owner, t.Step.Work()).In(t.Lane).As(problem.Note)
+	}
+	n := kind.New(cmp.Or(t.Fix, "look up this error in Postgres's log, which has the statement that fails"),
+		"`%s` fails at %s.", owner, t.Step.Work()).In(t.Lane)
+	n.Since = &t.Since
+	n.Cause = t.Error
+	if t.Blocks() {
+		n.Text += " Items wait."
+	}
+	if !t.Lasts(now) && !n.Is(deliver.RowFails, deliver.SchemaFails, deliver.ClockFails) {
+		return n.As(problem.Warning)
+	}
+	return n
 }
 
 // waitsBriefly reports whether a step has met a lock that may be one of seconds, as of a migration. A report has only the
@@ -160,9 +168,11 @@ func standstills(f *Flow) (all []problem.Case) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			all = append(all, problem.Case{Code: "halted.lane", Level: problem.Warn, Broken: true, Item: l.HaltedBy, By: l.Closes,
-				Text: fmt.Sprintf("Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")),
-				Fix:  "Requeue, recover or abandon that item. The lane keeps its order, and continues then."}.In(l.Lane))
+			p := deliver.Halted.New("Requeue, recover or abandon that item. The lane keeps its order, and continues then.",
+				"Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")).In(l.Lane)
+			p.Item = l.HaltedBy
+			p.By = l.Closes
+			all = append(all, p)
 		case l.Paused != nil:
 			all = append(all, pausedLane(f, l))
 		case l.Delay != nil:
@@ -175,10 +185,9 @@ func standstills(f *Flow) (all []problem.Case) {
 // pausedLane returns the problem of a lane whose breaker is open. A short outage needs nobody, and one that may soon
 // page does.
 func pausedLane(f *Flow, l *Lane) problem.Case {
-	p := problem.Case{Code: "paused.lane", Since: &l.Paused.Pause.Since}.In(l.Lane)
 	text := fmt.Sprintf("`%s` can't send, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-	p.Text = "Lane " + text
-	p.Fix = "No attempts are used up, and nothing is lost. It tries again by itself"
+	p := deliver.CantSend.New("No attempts are used up, and nothing is lost. It tries again by itself", "Lane %s", text).In(l.Lane)
+	p.Since = &l.Paused.Pause.Since
 	if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
 		p.Fix += " in " + units.Age(next.Sub(f.Now))
 	}
@@ -189,19 +198,20 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 	lasted := f.Age(*p.Since)
 	switch {
 	case !l.MendsItself():
-		p.Level = problem.Bad
-		p.Broken = true
 		p.By = l.Closes
 		p.Fix = l.Mend() + ". " + p.Fix
-	case l.Since != nil && (lasted > outageAfter || f.Age(*l.Since) > behindAfter):
-		p.Level = problem.Warn
-		p.Broken = lasted > longPause
+	case lasted > longPause, l.Since != nil && (lasted > outageAfter || f.Age(*l.Since) > behindAfter):
+		p = p.As(problem.Warning)
+		if lasted > longPause {
+			p = p.As(problem.Ticket)
+		}
 		p.By = l.Closes
 		p.Fix = "Check whether " + l.Provider() + " is down, and whether the relays' hosts reach the lane's URL. " + p.Fix
 	default:
+		p = p.As(problem.Note)
 		p.Text = "No action needed: lane " + text
 	}
-	if calls := slices.Concat(l.Paused.Pause.Causes, l.Paused.Pause.Latest); len(calls) > 0 && p.Level != problem.Info {
+	if calls := slices.Concat(l.Paused.Pause.Causes, l.Paused.Pause.Latest); len(calls) > 0 && p.Needy() {
 		last := calls[len(calls)-1]
 		p.Cause = fmt.Sprintf("Item %d failed with %s", last.Item, last.Cause)
 		if last.Item == 0 {
@@ -211,19 +221,26 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 	return p
 }
 
-// polling returns why no relay reads the WAL, if one is about to. What keeps them from it for good is a trouble.
+// polling returns why no relay reads the WAL, if one is about to. What keeps them from it for good is a trouble, and a
+// relay reports by itself if it has polled for long.
 func polling(f *Flow) []problem.Case {
+	if lag := f.Lag(); lag > mostLag {
+		return []problem.Case{deliver.SlotBehind.New("Find out whether the walsender is stuck, or slower than the application's writes.",
+			"The stream is %s behind the WAL, and the counts of items are as old. Items still go out.", units.Age(lag))}
+	}
+	if f.Leader() != nil || slices.ContainsFunc(reported(f), func(p problem.Case) bool { return p.Is(deliver.Polling) }) {
+		return nil
+	}
 	for _, r := range f.Relays {
-		if r.Report == nil || f.Leader() != nil {
-			continue
-		}
+		stream := deref(r.Report).Stream
 		why := map[replication.Mode]string{
 			replication.Creating:   "weir has a new slot when the oldest open transaction has ended.",
-			replication.Polling:    "weir must not stream: " + r.Report.Stream.Reason + ".",
-			replication.Connecting: "weir keeps connecting. " + r.Report.Stream.Reason,
-		}[r.Report.Stream.Mode]
+			replication.Polling:    "weir must not stream: " + stream.Reason + ".",
+			replication.Connecting: "weir keeps connecting. " + stream.Reason,
+		}[stream.Mode]
 		if why != "" {
-			return []problem.Case{{Code: "polling.stream", Text: "No action needed: no relay reads the WAL. Items are found by polling.", Fix: "That is slower by up to `relay.poll_interval`, and just as safe. " + why}}
+			return []problem.Case{deliver.Polling.New("That is slower by up to `relay.poll_interval`, and just as safe. "+why,
+				"No action needed: no relay reads the WAL. Items are found by polling.").As(problem.Note)}
 		}
 	}
 	return nil

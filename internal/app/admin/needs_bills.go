@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
@@ -20,11 +21,9 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 		return nil
 	}
 	add := func(n problem.Case, uncertain bool, groups ...Group) {
-		n.Level = problem.Warn
+		n.Unbilled = slices.ContainsFunc(groups, f.unbilled)
+		n = n.As(queueSeverity(groups))
 		for _, g := range groups {
-			n.Urgent = n.Urgent || g.State == machine.Uncertain
-			n.Unbilled = n.Unbilled || f.unbilled(g)
-			n.Broken = n.Broken || g.State == machine.Rejected && !g.settled
 			if !g.settled && f.mayBeInvoiced(g) {
 				n.By = s.Closes
 			}
@@ -35,7 +34,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 		all = append(all, n)
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]
-	add(g.problem("reason.items"), g.mayBeBilled(), g)
+	add(g.problem(deliver.Queued), g.mayBeBilled(), g)
 	if len(rest) == 0 {
 		return all
 	}
@@ -45,10 +44,10 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 			uncertain += g.Items
 		}
 	}
-	n := rest[0].problem("queue.items")
+	n := rest[0].problem(deliver.AlsoQueued)
 	if len(rest) > 1 {
-		n = problem.Case{Code: "queue.items", Fix: "Run `weir queue`, which has the step for each.",
-			Text: fmt.Sprintf("%s for a decision: %s.", agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))}
+		n = deliver.AlsoQueued.New("Run `weir queue`, which has the step for each.",
+			"%s for a decision: %s.", agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].exemplify(n, queue.Items-g.Items)
 	}
 	if uncertain > 0 {
@@ -58,15 +57,27 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	return all
 }
 
+// queueSeverity returns whom groups of the queue need. An uncertain item can be resent safely only for a day, while
+// one whose usage is written off only has to be tidied away.
+func queueSeverity(groups []Group) problem.Severity {
+	switch {
+	case slices.ContainsFunc(groups, func(g Group) bool { return g.State == machine.Uncertain }):
+		return problem.Page
+	case slices.ContainsFunc(groups, func(g Group) bool { return !g.settled }):
+		return problem.Ticket
+	}
+	return problem.Warning
+}
+
 // Counted says how many items the group has, as in "2 items are rejected".
 func (g Group) Counted() string {
 	return agreeing(g.Items, "item is", "items are") + " " + string(g.State)
 }
 
 // problem describes the group's items.
-func (g Group) problem(code string) problem.Case {
-	p := problem.Case{Code: code, Since: &g.Oldest, Fix: g.Advice() + "."}
-	p.Text = fmt.Sprintf("%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
+func (g Group) problem(k *problem.Kind) problem.Case {
+	p := k.New(g.Advice()+".", "%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
+	p.Since = &g.Oldest
 	return g.exemplify(p, g.Items)
 }
 

@@ -8,11 +8,66 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 )
 
-// This file gives one cause one problem: it drops what only follows from a lane's pause, and joins what differs only in
-// its meter.
+// This file gives one cause one problem: it drops what only follows from a lane's pause, lets no effect page beside its
+// cause, and joins what differs only in its meter.
+
+// databaseStops are the problems that stop all work in a database. They come together, and the first explains the rest.
+var databaseStops = []*problem.Kind{
+	deliver.OnACopy, deliver.Muted, deliver.CommitFails, deliver.LookFails, deliver.HomeFails, deliver.SettleFails,
+	deliver.ClaimFails, deliver.SweepFails, deliver.DueFails, deliver.NoRelay,
+}
+
+// pageOnce makes milder what follows from a problem that pages. Of two that explain each other, the first stays.
+func pageOnce(problems []problem.Case) {
+	for i, p := range slices.Backward(problems) {
+		for j, cause := range problems {
+			if i == j || !cause.Pages() {
+				continue
+			}
+			if left := severityBeside(cause, p); p.Severity().Exceeds(left) {
+				p = p.As(left)
+				p.UrgentAt = nil
+			}
+		}
+		problems[i] = p
+	}
+}
+
+// severityBeside returns the most that is left of a problem while cause pages. A mere effect is a warning. What may have
+// a cause of its own stays a ticket, and pages again if it outlasts the other.
+func severityBeside(cause, p problem.Case) problem.Severity {
+	stop := slices.IndexFunc(databaseStops, func(k *problem.Kind) bool { return cause.Is(k) })
+	stopsLane := cause.Lane == p.Lane && (cause.Is(waits...) || cause.Is(deliver.PlaceFails, deliver.RowFails, deliver.OtherDestination, deliver.Stalled))
+	switch {
+	case stop >= 0 && (p.Is(databaseStops[stop:]...) || p.Is(stopEffects...)),
+		p.Is(delays...) && (stop >= 0 || stopsLane || cause.Is(deliver.ClockFails)),
+		p.Is(deliver.MayHaveDied) && cause.Is(deliver.MayHaveDied),
+		p.Is(deliver.PlaceFails) && cause.Is(deliver.CommitFails, deliver.LookFails):
+		return problem.Warning
+	case stop >= 0 && (p.Is(deliver.CountingFails) || stopsCounting(p) || p.Code == "subscription.failing"),
+		stop >= 0 && p.Is(deliver.Unserved) && !cause.Is(deliver.NoRelay),
+		cause.Is(deliver.StageFails) && p.Is(deliver.SchemaFails, deliver.Unstaged, deliver.Orphaned),
+		cause.Is(deliver.RowFails) && p.Code == "row.refused",
+		cause.Is(deliver.CountingFails) && stopsCounting(p),
+		stopsCounting(cause) && p.Code == "usage.uncounted":
+		return problem.Ticket
+	}
+	return problem.Page
+}
+
+// stopEffects come with any of the databaseStops.
+var stopEffects = []*problem.Kind{
+	deliver.Stalled, deliver.StreamFails, deliver.CheckpointFails, deliver.PresenceFails, deliver.AttendFails,
+	deliver.Polling, deliver.SlotBehind, deliver.StaleOutcomes, problem.Failed,
+}
+
+func stopsCounting(p problem.Case) bool {
+	return p.Code == "usage.no_meters" || p.Code == "usage.source" || p.Code == "usage.uncounted"
+}
 
 // stoppedByProvider returns a lane if its items wait because its provider is down or refuses the key, and otherwise nil.
 func (f *Flow) stoppedByProvider(name string) *Lane {
@@ -70,7 +125,7 @@ func (g meterGroup) takes(p problem.Case) bool {
 	if p.Meter == "" || first.Meter == "" || slices.ContainsFunc(g, hasMeter) {
 		return false
 	}
-	sameKind := p.Code == first.Code && p.Level == first.Level && p.Fails() == first.Fails() && p.Cause == first.Cause
+	sameKind := p.Code == first.Code && p.Severity() == first.Severity() && p.Cause == first.Cause
 	sameSubject := p.Lane == first.Lane && p.Tenant == first.Tenant && p.Customer == first.Customer
 	return sameKind && sameSubject && equalButMeter(first.Fix, first.Meter, p.Fix, p.Meter)
 }

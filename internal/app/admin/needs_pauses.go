@@ -11,10 +11,15 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
 
-// pauseNotice is how long before the end of a horizon a person's pause needs somebody.
-const pauseNotice = 45 * time.Minute
+const (
+	// pauseNotice is how long before the end of a horizon a person's pause needs somebody.
+	pauseNotice = 45 * time.Minute
+	// forgottenAfter is how long a message may wait in a paused lane, before the pause may have been forgotten.
+	forgottenAfter = 24 * time.Hour
+)
 
 // OperatorPause is a person's pause of a lane, and how long it can last.
 type OperatorPause struct {
@@ -30,13 +35,17 @@ func (db *Database) readPauses(ctx context.Context, f *Flow, lane func(name stri
 	if !f.HasControls {
 		return nil
 	}
-	pauses, err := control.Pauses(ctx, db)
+	controls, err := control.Read(ctx, db)
 	if err != nil {
 		return err
 	}
-	for _, pause := range pauses {
-		l := lane(pause.Lane)
-		l.PausedBy = &OperatorPause{Pause: pause, horizon: db.horizonOf(l)}
+	f.controls = controls
+	for name, c := range controls {
+		if c.Pause == nil {
+			continue
+		}
+		l := lane(name)
+		l.PausedBy = &OperatorPause{Pause: *c.Pause, horizon: db.horizonOf(l)}
 		tried, err := monitor.ReadFirstAttempt(ctx, db, l.Lane, monitor.OpenFrom(f.Relays)[l.Lane])
 		if err != nil {
 			return err
@@ -66,31 +75,33 @@ func (db *Database) horizonOf(l *Lane) time.Duration {
 func (f *Flow) PauseProblem(l *Lane) problem.Case {
 	pause := l.PausedBy
 	resume := "`weir resume " + sanitize.Argument(l.Lane) + "`"
-	p := problem.New("paused.operator", problem.Info, "Nothing is lost, and the order is kept. "+resume+" ends the pause.",
-		"%s paused lane `%s` %s ago: %s. %s.", pause.Actor, l.Lane, units.Age(f.Age(pause.Since)),
-		strings.TrimSuffix(pause.Reason, "."), openItems(l, "waits", "wait")).In(l.Lane)
-	p.Since = &pause.Since
+	as := func(k *problem.Kind, fix string) problem.Case {
+		p := k.New(fix, "%s paused lane `%s` %s ago: %s. %s.", pause.Actor, l.Lane, units.Age(f.Age(pause.Since)),
+			strings.TrimSuffix(pause.Reason, "."), openItems(l, "waits", "wait")).In(l.Lane)
+		p.Since = &pause.Since
+		return p
+	}
 	near := func(deadline *time.Time, notice time.Duration) bool {
 		return deadline != nil && deadline.Sub(f.Now) < notice
 	}
+	bills := !f.types.onlyMessages(l.Lane)
+	waiting := l.WaitingSince()
 	switch {
 	case near(pause.HorizonEnds, 0):
-		p.Fix = "Items that were tried before the pause are past their horizon, and will become uncertain: run " + resume + "."
+		return as(deliver.PausedTooLong, "Items that were tried before the pause are past their horizon, and will become uncertain: run "+resume+".")
 	case near(pause.HorizonEnds, min(pauseNotice, pause.horizon/2)):
-		p.Fix = "Items that were tried before the pause become uncertain when their horizon ends: run " + resume + "."
+		p := as(deliver.PausedTooLong, "Items that were tried before the pause become uncertain when their horizon ends: run "+resume+".")
 		p.By = pause.HorizonEnds
 		p.Resend = true
-	case !f.types.onlyMessages(l.Lane) && l.WaitingSince() != nil:
-		p.Code = "paused.deadline"
-		p.Level = problem.Warn
-		p.Fix = "Usage that waits misses its invoice if that closes meanwhile: run " + resume + " as soon as you can."
 		return p
-	default:
-		return p
+	case bills && waiting != nil:
+		return as(deliver.PausedTooLong, "Usage that waits misses its invoice if that closes meanwhile: run "+resume+" as soon as you can.").
+			As(problem.Warning)
 	}
-	p.Code = "paused.deadline"
-	p.Level = problem.Bad
-	p.Broken = true
+	p := as(deliver.Paused, "Nothing is lost, and the order is kept. "+resume+" ends the pause.")
+	if bills && f.Age(pause.Since) > longPause || waiting != nil && f.Age(*waiting) > forgottenAfter {
+		return p.As(problem.Ticket)
+	}
 	return p
 }
 

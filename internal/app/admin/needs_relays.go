@@ -4,14 +4,71 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
+
+// noRelayAfter is how long events may wait after the last relay has stopped in order. A scheduled weir run --once comes
+// every five minutes.
+const noRelayAfter = 2 * behindAfter
+
+// noRelay returns the problem that no relay runs. That pages if the last one has died, or if events have waited too long.
+// Before the first start, nobody is waiting for them.
+func noRelay(f *Flow) []problem.Case {
+	switch {
+	case f.mutedRole != "":
+		return []problem.Case{deliver.Muted.New(
+			"Have the owner run `weir migrate roles`; `weir doctor` lists what is missing. The relays then continue by themselves.",
+			"Relays are connected, but their role `%s` has lost privileges, so they can't report. Nothing is lost.", f.mutedRole)}
+	case f.Runs():
+		return nil
+	}
+	n := deliver.NoRelay.New("Start `weir run`: it continues where it stopped.", "No relay runs. Nothing is lost; nothing is sent either.")
+	if f.fellSilent() {
+		n.Fix += " If it still runs, it is cut off from Postgres, and its log says why."
+	}
+	if f.Last != nil {
+		n.Since = &f.Last.At
+		n.Fix = fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.Fix)
+	}
+	var overdue *time.Time
+	for _, l := range f.Lanes {
+		sendable := *l
+		if l.AwaitsSums || l.Doubled { // those have problems of their own
+			sendable.judgeByNext()
+		}
+		if f.behindAt(&sendable) != nil && !l.Unknown() {
+			overdue = earliest(overdue, new(sendable.WaitingSince().Add(noRelayAfter)))
+		}
+	}
+	switch {
+	case f.lastDied():
+	case f.Last == nil && f.attended == nil, overdue == nil:
+		n = n.As(problem.Note)
+	case overdue.After(f.Now):
+		n = n.As(problem.Warning)
+		n.UrgentAt = overdue
+	}
+	return []problem.Case{n}
+}
+
+// lastDied reports whether the relay that has worked last didn't stop in order. weir run --once leaves no report, so
+// only the time of attendance shows that one has run since.
+func (f *Flow) lastDied() bool {
+	if f.Last == nil || deref(f.attended).Sub(f.Last.At) > home.PresentFor {
+		return false
+	}
+	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Owner == f.Last.Owner }) ||
+		slices.ContainsFunc(f.Dead, func(r monitor.DeadRelay) bool { return r.Owner == f.Last.Owner })
+}
 
 // announced returns what relays say about their lanes in weir.relays. Unlike a report, every relay writes that, even one
 // that is embedded in another program.
@@ -31,7 +88,7 @@ func announced(f *Flow) (all []problem.Case) {
 			}
 			if waits != "" && !r.Silent && !listed[c] { // a silent relay can't take back what has been fixed since
 				listed[c] = true
-				all = append(all, problem.New("trouble.lane", problem.Bad, "Search that relay's log for the lane's name, and follow the hint there.",
+				all = append(all, deliver.OldItemsWait.New("Search that relay's log for the lane's name, and follow the hint there.",
 					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if sendsElsewhere(l) {
@@ -40,14 +97,15 @@ func announced(f *Flow) (all []problem.Case) {
 				if l.Aside == home.NeedsName {
 					fix = home.NameAdvice
 				}
-				all = append(all, problem.New("trouble.destination", problem.Bad, fix,
+				all = append(all, deliver.OtherDestination.New(fix,
 					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
-				all = append(all, problem.Case{Code: "copy.identities", Level: problem.Bad,
-					Text: fmt.Sprintf("Another database sends items with the same identities: the provider already had %d items of lane `%s` before `%s` sent them.", l.Elsewhere, name, r.Owner),
-					Item: l.ElsewhereItem,
-					Fix:  sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind)}.In(name))
+				p := deliver.SentElsewhere.New(sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind),
+					"Another database sends items with the same identities: the provider already had %s of lane `%s` before `%s` sent them.",
+					units.Plural(l.Elsewhere, "item"), name, r.Owner).In(name)
+				p.Item = l.ElsewhereItem
+				all = append(all, p)
 			}
 		}
 	}
@@ -83,7 +141,8 @@ func reported(f *Flow) []problem.Case {
 				q.Since = p.Since
 				return reflect.DeepEqual(q, p)
 			}
-			if !slices.ContainsFunc(all, same) {
+			anotherStreams := p.Is(deliver.Polling) && f.Leader() != nil
+			if !anotherStreams && !slices.ContainsFunc(all, same) {
 				all = append(all, p)
 			}
 		}
@@ -97,7 +156,7 @@ func deadRelays(f *Flow) (all []problem.Case) {
 		return nil
 	}
 	for _, r := range f.Dead {
-		p := problem.New("stopped.one_relay", problem.Warn,
+		p := deliver.DeadRelay.New(
 			"Start it again, or another in its place. If you mean to run fewer relays, restart one of the others.",
 			"Relay `%s` has died or lost the database, and none has replaced it. The others go on.", r.Owner)
 		p.Since = &r.SeenAt
@@ -106,12 +165,16 @@ func deadRelays(f *Flow) (all []problem.Case) {
 	return all
 }
 
-// mostRetained is how much WAL a slot may keep before that needs a person, as in the alert WeirSlotRetainsLog.
-const mostRetained = 4 << 30
+const (
+	// mostRetained is how much WAL a slot may keep before that pages: half of the default replication.max_retained_wal.
+	mostRetained = 4 << 30
+	// mostLag is how far the stream may be behind. Items don't wait for it, so a batch job needs nobody.
+	mostLag = 15 * time.Minute
+)
 
 // slotAtRisk asks the server, not the relays: a slot keeps most WAL when none of them runs.
 func slotAtRisk(f *Flow) []problem.Case {
-	n := problem.Case{Code: "slot.at_risk", Level: problem.Warn}
+	n := deliver.SlotAtRisk.New("", "")
 	switch s := deref(f.Slot); {
 	case s.Lost:
 		n.Text = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name)
@@ -132,6 +195,9 @@ func slotAtRisk(f *Flow) []problem.Case {
 		n.Fix = "The slot has a reader. Look for transactions that have been open for long. `weir slot status` shows the slot."
 	default:
 		return nil
+	}
+	if f.Slot.RetainedBytes > mostRetained {
+		n = n.As(problem.Page)
 	}
 	if !f.Slot.Lost && !f.Slot.Active {
 		n.Fix = "Nobody reads the slot. Start a relay; if one runs, `weir doctor` says why it doesn't read."

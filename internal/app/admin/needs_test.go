@@ -30,7 +30,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	for _, n := range needsOf(f, s, &Waiting{Groups: []Group{{}}}, nil) {
 		kinds = append(kinds, n.Family())
 	}
-	if want := []string{"stopped", "held", "reason", "held"}; !slices.Equal(kinds, want) {
+	if want := []string{"held", "reason", "held", "stopped"}; !slices.Equal(kinds, want) {
 		t.Errorf("got %v, want %v", kinds, want)
 	}
 }
@@ -38,10 +38,10 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 func TestNeedsWithoutADeadline(t *testing.T) {
 	by := new(time.Unix(1e9, 0))
 	want := []problem.Case{
-		{Code: "lost", Level: problem.Bad},
-		{Code: "reason", Level: problem.Warn, By: by},
-		{Code: "counts", Level: problem.Warn},
-		{Code: "delayed", Level: problem.Info, By: by},
+		problem.Case{Code: "lost"}.As(problem.Ticket),
+		problem.Case{Code: "reason", By: by}.As(problem.Ticket),
+		problem.Case{Code: "stale"}.As(problem.Warning),
+		problem.Case{Code: "delayed", By: by}.As(problem.Note),
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)
@@ -62,15 +62,15 @@ func TestOnlyLastingTroublesFail(t *testing.T) {
 	}
 }
 
-// No item is lost with a slot, so its problems never fail weir doctor. They show although no relay runs.
+// The problems of a slot show although no relay runs.
 func TestSlotAtRisk(t *testing.T) {
 	for want, slot := range map[string]Slot{
 		"keeps 5.0 GiB of WAL": {RetainedBytes: 5 << 30},
 		"about to invalidate":  {WALStatus: "unreserved"},
 		"has invalidated":      {WALStatus: "lost", Lost: true},
 	} {
-		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[1].Text, want) || got[1].Fails() {
-			t.Errorf("want a warning with %q, got %+v", want, got)
+		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[0].Text, want) || !got[0].Fails() {
+			t.Errorf("want a failure with %q, got %+v", want, got)
 		}
 	}
 	if got := slotAtRisk(&Flow{Slot: &Slot{RetainedBytes: mostRetained}}); got != nil {

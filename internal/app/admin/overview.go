@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
@@ -182,19 +183,19 @@ func (db *Database) Findings(ctx context.Context) (found []problem.Case) {
 		return append(db.inspect(ctx, db.Settings.Replication.Slot), problem.Unchecked("Relays and lanes", err))
 	}
 	for _, r := range o.Relays {
-		found = append(found, problem.New("relays", problem.Passed, "",
-			"%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard))))
+		found = append(found, deliver.NoRelay.New("",
+			"%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard))).As(problem.Passing))
 	}
 	for _, g := range o.Unverified {
-		p := problem.Case{Code: "gap.unverified", Text: g.Text}
+		p := deliver.Unverified.New("", "%s", g.Text)
 		if g.Link == Invoiced && o.Invoices.of(g.Lane).Problem != "" && o.stoppedByProvider(g.Lane) == nil {
-			p.Level = problem.Warn
+			p = p.As(problem.Warning)
 			p.Fix = "relays try again by themselves: see docs/billing/invoices.md for the permissions and requests that they need"
 		}
 		found = append(found, p)
 	}
-	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Family() == "unserved" }) {
-		found = append(found, problem.New("lanes", problem.Passed, "", "every waiting item has a lane"))
+	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(deliver.Unserved) }) {
+		found = append(found, deliver.Unserved.New("", "every waiting item has a lane").As(problem.Passing))
 	}
 	return append(found, o.Problems()...)
 }

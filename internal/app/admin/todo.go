@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -30,10 +31,10 @@ func (db *Database) Todo(ctx context.Context) (*Todo, error) {
 	}
 	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Problems: []problem.Case{}}
 	for _, p := range o.Problems() {
-		ofItems := p.Family() == "reason" || p.Family() == "queue"
+		ofItems := p.Is(deliver.Queued, deliver.AlsoQueued)
 		if p.Unbilled && !ofItems || p.Family() == "unchecked" {
 			todo.Problems = append(todo.Problems, p)
-		} else if !ofItems && p.Level != problem.Info && p.UrgentAt == nil { // with UrgentAt, it may yet end by itself
+		} else if !ofItems && p.Needy() && (p.UrgentAt == nil || p.Fails()) { // a delay may yet end by itself
 			todo.Others = append(todo.Others, p)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
@@ -172,7 +173,7 @@ var problemTitles = map[string]string{
 func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (parts []unbilled.Part, _ error) {
 	escaped := false
 	for _, p := range problems {
-		leavesUnbilled := p.Unbilled || p.Code == "trouble.counting"
+		leavesUnbilled := p.Unbilled || p.Is(deliver.CountingFails)
 		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Family()) {
 			continue
 		}

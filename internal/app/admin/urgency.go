@@ -8,62 +8,65 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
-// This file decides when a problem is due. What pages in deploy/prometheus/alerts.yml is due now, and a ticket can wait
-// for working hours. An alert also waits for some minutes before it fires, which a person who looks doesn't have to.
+// This file decides when a problem is due. One that pages is due now, and the others can wait for working hours.
 
 // night is how near a deadline must be, so that it can't wait for working hours.
 const night = 16 * time.Hour
 
-// pages reports whether a problem's alert pages, however briefly items have waited.
-func (f *Flow) pages(p problem.Case) bool {
+// pages reports whether a problem pages, although it has no kind that says so.
+func pages(p problem.Case) bool {
 	switch p.Code {
-	case "stopped.relays", "delayed.no_relay", "unserved.lane", "halted.lane", "progress.stalled", "row.refused",
-		"trouble.privileges", "trouble.copy", "trouble.destination", "trouble.schema", "trouble.clock",
-		"lost.unstaged", "lost.orphaned", "copy.identities", "cutover.two_reporters", "cutover.databases_differ",
+	case "row.refused", "cutover.two_reporters", "cutover.databases_differ",
 		"usage.no_meters", "usage.source", "usage.uncounted", "subscription.failing", "tables.unreadable", "tables.unrecorded":
 		return p.Level != problem.Info
-	case "paused.lane", "paused.deadline": // refused credentials; a horizon
-		return p.Level == problem.Bad
 	case payers.DoubledCode: // what is held makes its lane fall behind
 		return p.Level == problem.Bad
 	case "old.awaiting_sums": // an invoice is near
 		return p.By != nil
-	case "slot.at_risk":
-		return deref(f.Slot).RetainedBytes > mostRetained
-	case "trouble.lane": // it pages once it has delayed the lane
-		return false
 	}
-	return p.Family() == "trouble" && p.Broken
+	return false
 }
 
 // behindAt returns when the wait of a lane begins to page, or nil if it never does. Only a lane of messages may rest
-// during a person's pause.
+// during a person's pause, and catch up afterwards.
 func (f *Flow) behindAt(l *Lane) *time.Time {
 	since := l.WaitingSince()
 	if since == nil || l.PausedBy != nil && f.types.onlyMessages(l.Lane) {
 		return nil
 	}
-	return new(since.Add(behindAfter))
+	at := since.Add(behindAfter)
+	caughtUp := f.controls[l.Lane].WokenAt.Add(catchUpTime)
+	if f.types.onlyMessages(l.Lane) && l.Paused == nil && l.progress().failing == 0 && caughtUp.After(at) {
+		return &caughtUp
+	}
+	return &at
 }
+
+var (
+	// delays are the problems of a lane that sends what it can, and waits all that say why a lane's items wait.
+	delays = []*problem.Kind{deliver.Behind, deliver.Failing, deliver.Unanswered, deliver.MayHaveDied, deliver.Doubled}
+	waits  = append([]*problem.Kind{deliver.Halted, deliver.CantSend, deliver.Paused, deliver.PausedTooLong}, delays...)
+)
 
 // explainsWait reports whether a problem is why the events of a lane wait.
 func explainsWait(p problem.Case, l *Lane) bool {
 	switch {
 	case p.Code == "subscription.failing", p.Code == "subscription.held":
 		return l.InTable != nil
-	case p.Code == "trouble.counting", p.Code == "usage.uncounted":
+	case p.Is(deliver.CountingFails), p.Code == "usage.uncounted":
 		return l.InUsage != nil
 	}
-	return p.Lane == l.Lane && slices.Contains([]string{"paused", "delayed", "halted"}, p.Family())
+	return p.Lane == l.Lane && p.Is(waits...)
 }
 
 // waitsBeforeItems returns a problem for each lane that is behind for no known reason, since what waits isn't an item yet.
 func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 	for _, l := range f.Lanes {
-		explains := func(p problem.Case) bool { return explainsWait(p, l) && p.Level != problem.Info }
+		explains := func(p problem.Case) bool { return explainsWait(p, l) && p.Needy() }
 		seconds, _ := l.SecondsBeforeItems()
 		waited := time.Duration(seconds * float64(time.Second))
 		if f.behindAt(l) == nil || waited < behindAfter || !l.Runs() || slices.ContainsFunc(known, explains) {
@@ -73,53 +76,54 @@ func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 		if l.StalledInTable() {
 			what, fix = "a row of `"+l.InTable.Table+"`", "`weir subscriptions` says why, and whether the backlog shrinks."
 		}
-		p := problem.New("delayed.behind", problem.Warn, fix,
+		p := deliver.Behind.New(fix,
 			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(waited))
-		all = append(all, p.In(l.Lane))
+		all = append(all, p.In(l.Lane).As(problem.Warning))
 	}
 	return all
 }
 
-// rank marks the problems that are urgent or about to be, and sorts them.
+// rank makes whatever has made a lane fall behind page, and marks what is about to. It leaves one page for each cause,
+// and sorts the problems.
 func (f *Flow) rank(problems []problem.Case) {
-	for i := range problems {
-		p := &problems[i]
-		p.Urgent = p.Urgent || f.pages(*p)
+	for i, p := range problems {
+		if pages(p) {
+			p = p.As(problem.Page)
+		}
 		for _, l := range f.Lanes {
-			at := f.behindAt(l)
-			if at == nil || p.Urgent || p.Level == problem.Info || !explainsWait(*p, l) {
-				continue
+			switch at := f.behindAt(l); {
+			case at == nil || p.Pages() || !p.Needy() || !explainsWait(p, l):
+			case at.After(f.Now):
+				p.UrgentAt = earliest(p.UrgentAt, at)
+			default:
+				p = p.As(problem.Page)
+				p.UrgentAt = nil
 			}
-			p.Urgent = !at.After(f.Now) || p.Broken // what is broken doesn't end by waiting
-			p.UrgentAt = at
 		}
-		if p.Urgent {
-			p.UrgentAt = nil
-		}
+		problems[i] = p
 	}
+	pageOnce(problems)
 	slices.SortStableFunc(problems, byUrgency)
 }
 
-// byUrgency puts first what is due now or about to be. Then come what is wrong and has no deadline, what has one,
-// earliest first, other warnings, and last what recovers by itself.
+// byUrgency puts first what is due now or about to be. Then come the tickets without a deadline, what has one, earliest
+// first, other warnings, and last what recovers by itself.
 func byUrgency(a, b problem.Case) int {
-	const hasDeadline = 4
+	const hasDeadline = 3
 	rank := func(p problem.Case) int {
 		switch {
-		case p.Level == problem.Info:
-			return 6
-		case p.Urgent && p.Level == problem.Bad:
+		case !p.Needy():
+			return 5
+		case p.Pages():
 			return 0
-		case p.Urgent:
-			return 1
 		case p.UrgentAt != nil:
-			return 2
+			return 1
 		case p.By != nil:
 			return hasDeadline
-		case p.Level == problem.Bad:
-			return 3
+		case p.Fails():
+			return 2
 		}
-		return 5
+		return 4
 	}
 	if rank(a) == hasDeadline && rank(b) == hasDeadline {
 		return a.By.Compare(*b.By)
@@ -129,14 +133,14 @@ func byUrgency(a, b problem.Case) int {
 
 // Needy returns the Needs that don't end by themselves. Their number is the one that every page shows.
 func (o *Overview) Needy() []problem.Case {
-	return slices.DeleteFunc(slices.Clone(o.Needs), func(p problem.Case) bool { return p.Level == problem.Info })
+	return slices.DeleteFunc(slices.Clone(o.Needs), func(p problem.Case) bool { return !p.Needy() })
 }
 
 // OnlyWaits reports whether all that is Needy are delays that may still end before they become urgent. Then nobody is
 // needed yet.
 func (o *Overview) OnlyWaits() bool {
 	needy := o.Needy()
-	isNoWait := func(p problem.Case) bool { return p.UrgentAt == nil }
+	isNoWait := func(p problem.Case) bool { return p.UrgentAt == nil || p.Fails() }
 	return o.Err() == nil && len(needy) > 0 && !slices.ContainsFunc(needy, isNoWait)
 }
 
@@ -151,7 +155,7 @@ func (o *Overview) Needed(more ...error) string {
 	var deadlines []time.Duration // before the next working day
 	for _, p := range needy {
 		switch {
-		case p.Urgent:
+		case p.Pages():
 			urgent++
 		case p.UrgentAt != nil:
 			lasting = append(lasting, p.UrgentAt.Sub(o.Now))
@@ -169,7 +173,7 @@ func (o *Overview) Needed(more ...error) string {
 		return Unread + " Act now."
 	case unread:
 		return Unread
-	case len(needy) == 0 && o.PausedByPerson():
+	case len(needy) == 0 && (o.PausedByPerson() || !o.Runs()):
 		return "Nothing else needs you."
 	case len(needy) == 0:
 		return "Nothing needs you."

@@ -1,9 +1,6 @@
 package admin
 
 import (
-	"encoding/json"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +8,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -28,7 +24,7 @@ type situation struct {
 	safety monitor.Safety
 	queue  Waiting
 
-	noRelay bool
+	noRelay, gone bool
 }
 
 func (s *situation) ago(d time.Duration) *time.Time { return new(s.flow.Now.Add(-d)) }
@@ -63,8 +59,22 @@ func (s *situation) fails(step relay.Step) {
 	s.report.Troubles = []relay.Trouble{{Step: step, Since: *s.ago(2 * time.Minute)}}
 }
 
-func (s *situation) finds(code string) {
-	s.safety.Problems = []problem.Case{{Code: code, Level: problem.Bad}}
+// stops has the only relay end in order, and dies without a word.
+func (s *situation) stops() {
+	s.noRelay = true
+	s.flow.attended = s.ago(time.Minute)
+}
+
+func (s *situation) dies() {
+	s.stops()
+	s.flow.Dead = []monitor.DeadRelay{{Owner: "a"}}
+	s.flow.Last = &monitor.LastRelay{Owner: "a", At: *s.ago(3 * time.Minute)}
+	s.flow.attended = &s.flow.Last.At
+}
+
+func (s *situation) onlyMessages() {
+	s.flow.types = laneTypes{"eu": {Types: []string{"webhook"}}}
+	s.lane.OnlyMessages = true
 }
 
 func overviewOf(arrange func(*situation)) *Overview {
@@ -75,7 +85,7 @@ func overviewOf(arrange func(*situation)) *Overview {
 	arrange(s)
 	if !s.noRelay {
 		s.report.Lanes = map[string]monitor.LaneReport{"eu": s.sends}
-		r := monitor.Relay{Report: &s.report}
+		r := monitor.Relay{Report: &s.report, Gone: s.gone}
 		r.Lanes = map[string]home.Lane{"eu": {Type: "stripe"}}
 		s.flow.Relays = []monitor.Relay{r}
 		s.lane.join(&r)
@@ -145,9 +155,15 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.sends.LastSuccess = s.ago(time.Second)
 		},
 		"Usage hasn't flowed for 3m0s: no relay runs." + now: func(s *situation) {
-			s.noRelay = true
+			s.dies()
 			s.usageWaits(3 * time.Minute)
 		},
+		"Usage doesn't flow: no relay runs. Nothing else needs you.": (*situation).stops,
+		"Usage hasn't flowed for 6m0s: no relay runs. Nothing needs you yet: act only if this lasts another 4m0s.": func(s *situation) {
+			s.stops()
+			s.lane.Since = s.ago(6 * time.Minute)
+		},
+		"Usage doesn't flow: the relay may have died." + now: func(s *situation) { s.gone = true },
 		"Usage hasn't flowed for 2m0s: counting fails." + now: func(s *situation) {
 			s.report.Usage = &count.Status{Error: "permission denied", CountedAt: *s.ago(2 * time.Minute)}
 		},
@@ -178,8 +194,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			"Nothing needs you yet: act only if this lasts another 4m0s.": func(s *situation) { s.pause(time.Minute) },
 		"Usage hasn't flowed for 11m0s: ann has paused the lane." + now: func(s *situation) { s.pause(11 * time.Minute) },
 		"Events haven't flowed for 2h0m: ann has paused the lane. Nothing else needs you.": func(s *situation) {
-			s.flow.types = laneTypes{"eu": {Types: []string{"webhook"}}}
-			s.lane.OnlyMessages = true
+			s.onlyMessages()
 			s.pause(2 * time.Hour)
 		},
 	} {
@@ -201,63 +216,6 @@ func TestFirstLineNamesTheWorstLane(t *testing.T) {
 		const want = "Usage in lane eu hasn't flowed for 1m0s: ann has paused the lane. 1 more lane has stopped."
 		if !strings.HasPrefix(o.Title, want) {
 			t.Errorf("beside an empty %s lane: %s", otherType, o.Title)
-		}
-	}
-}
-
-// A new alert that pages fails this test, until it has a situation.
-func TestWhatPagesIsDueNow(t *testing.T) {
-	finds := func(code string) func(*situation) { return func(s *situation) { s.finds(code) } }
-	fails := func(step relay.Step) func(*situation) { return func(s *situation) { s.fails(step) } }
-	refused := func(s *situation) { s.outage(schedule.Unauthorized, time.Minute) }
-	noRelay := func(s *situation) { s.noRelay = true }
-	situations := map[string]func(*situation){
-		"WeirUncertain":         func(s *situation) { s.queued(machine.Uncertain) },
-		"WeirBlocked":           fails(relay.StepCommit),
-		"WeirSchema":            fails(relay.StepSchema),
-		"WeirClock":             fails(relay.StepClock),
-		"WeirAway":              func(s *situation) { s.report.Away = "it is a copy" },
-		"WeirHalves":            func(s *situation) { s.safety.Unstaged = 1 },
-		"WeirUnserved":          finds("unserved.lane"),
-		"WeirProviderDown":      func(s *situation) { s.outage(schedule.Unreachable, 7*time.Minute) },
-		"WeirBehind":            func(s *situation) { s.lane.InTable = &monitor.TableLag{Since: *s.ago(time.Hour), Seconds: 3600} },
-		"WeirLineHalted":        func(s *situation) { s.lane.HaltedBy = 7 },
-		"WeirSentElsewhere":     finds("copy.identities"),
-		"WeirLaneUnauthorized":  refused,
-		"WeirWrongMode":         refused,
-		"WeirDown":              noRelay,
-		"WeirDatabaseDown":      noRelay,
-		"WeirDatabaseUnserved":  noRelay,
-		"WeirSlotRetainsLog":    func(s *situation) { s.flow.Slot = &Slot{}; s.flow.Slot.RetainedBytes = 5 << 30 },
-		"WeirTwoReporters":      finds("cutover.two_reporters"),
-		"WeirUsageFails":        finds("usage.source"),
-		"WeirUsageLags":         finds("usage.uncounted"),
-		"WeirSubscriptionFails": finds("subscription.failing"),
-		"WeirMeterBroken":       finds("tables.unreadable"),
-
-		"WeirAttention":      func(s *situation) { s.queued(machine.Rejected) },
-		"WeirHindered":       fails(relay.StepStream),
-		"WeirSlotAtRisk":     func(s *situation) { s.flow.Slot = &Slot{}; s.flow.Slot.Lost = true },
-		"WeirInvoiceDiffers": finds("invoice.differs"),
-		"WeirProblem":        finds("payers.no_price"),
-	}
-	rules, err := os.ReadFile("../../../deploy/prometheus/alerts.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, rule := range regexp.MustCompile(`(?s)- alert: (\w+).*?severity: (\w+)`).FindAllStringSubmatch(string(rules), -1) {
-		alert := rule[1]
-		pages := rule[2] == "page"
-		if situations[alert] == nil {
-			if pages {
-				t.Errorf("%s pages: give it a situation here, and its problem a case in Flow.pages", alert)
-			}
-			continue
-		}
-		o := overviewOf(situations[alert])
-		needs, _ := json.Marshal(o.Needs)
-		if strings.HasSuffix(o.Title, " now.") != pages || strings.Contains(string(needs), `"urgent":true`) != pages {
-			t.Errorf("%s is a %s, but got %q and %s", alert, rule[2], o.Title, needs)
 		}
 	}
 }

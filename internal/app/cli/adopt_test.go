@@ -45,7 +45,7 @@ func TestLivingCopyIsNamed(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('a:1', 'dev', now(), '{"stripe": {"sent_elsewhere": 3}}')`)
-	expect(t, diagnose(c, exitOK, "--offline"), "copy", doctor.Warn, "Another database sends items with the same identities: the provider already had 3 items of lane stripe before a:1 sent them")
+	expect(t, diagnose(c, exitFindings, "--offline"), "copy", doctor.Fail, "Another database sends items with the same identities: the provider already had 3 items of lane stripe before a:1 sent them")
 	var said strings.Builder
 	status.PrintRelay(kit.Text{Writer: &said}, &admin.RelayReport{Lanes: []relay.LaneStatus{{Name: "stripe", Elsewhere: 3}}})
 	if want := "ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had 3 items of lane stripe"; !strings.Contains(said.String(), want) {

@@ -58,8 +58,8 @@ END $$`)
 	}
 }
 
-// Nor does usage that has waited for hours in a paused lane fail a check, while a relay runs.
-func TestDoctorPassesUsageInAPausedLane(t *testing.T) {
+// Usage that has waited for hours in a paused lane fails doctor, and only as that one problem.
+func TestDoctorFailsForUsageInAPausedLane(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	v := newAccount(t).volume(t)
@@ -68,7 +68,9 @@ func TestDoctorPassesUsageInAPausedLane(t *testing.T) {
 	v.holds("cus_1", 5, earlier, earlier)
 	v.relay()
 	awaitTrue(t, v.db, `SELECT FROM weir.reports`)
-	v.run("doctor").wants(exitOK, "weir resume stripe")
+	if said := v.run("doctor").wants(exitFindings, "weir resume stripe").stdout; strings.Count(said, "\nfail ") != 1 {
+		t.Errorf("want one failure:\n%s", said)
+	}
 }
 
 // A key that has sent nothing yet is judged by its account.

@@ -16,7 +16,7 @@ func TestForgottenSlotIsNamedAndDropped(t *testing.T) {
 	drop := "weir slot drop --set replication.slot=" + old
 	c.run("slot", "status").wants(exitOK, "UNUSED SLOT", old, "a relay has used it", drop)
 	c.run("status").wants(exitOK, "UNUSED SLOT", old, drop)
-	expect(t, diagnose(c, exitOK, "--offline"), "slots", doctor.Warn, old)
+	expect(t, diagnose(c, exitFindings, "--offline"), "slots", doctor.Fail, old)
 	c.run("slot", "status", "--set", "replication.slot="+old).wants(exitOK, "NOBODY READS IT")
 	db.Exec(t, `SELECT pg_drop_replication_slot($1)`, old)
 	if r := c.run("slot", "status").wants(exitOK); strings.Contains(r.stdout, "UNUSED SLOT") {

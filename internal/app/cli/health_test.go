@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/core/audit"
@@ -45,12 +46,12 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 		"1 item is rejected":                    doctor.Fail,
 		"which no relay runs":                   doctor.Fail,
 		"raw usage that no relay":               doctor.Fail,
-		"items with the same identities":        doctor.Warn,
+		"items with the same identities":        doctor.Fail,
 		"its url differs":                       doctor.Fail,
 		"(step claim). Items wait":              doctor.Fail,
 		"1 hour differs from Stripe":            doctor.Fail,
 		"1 invoice line differs":                doctor.Fail,
-		"1 delivery row has lost":               doctor.Warn,
+		"1 delivery row has lost":               doctor.Fail,
 		"old rows of items stay":                doctor.Warn,
 		"cover 2 accepted items":                doctor.Warn,
 		"subscription orders: its view is gone": doctor.Fail,
@@ -98,4 +99,52 @@ func TestRelaysWithoutGrantsAreNotCalledStopped(t *testing.T) {
 
 	db.Exec(t, `GRANT ALL ON weir.relays TO `+role)
 	needs("stopped.relays")
+}
+
+// The headline of weir status and the exit code of weir doctor agree on whether a wait needs somebody now.
+func TestStatusAndDoctorAgreeOnWaits(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.env = append(b.env, "WEIR_HTTP_LISTEN=off")
+	waits := func(age string) {
+		b.db.Exec(t, `SET LOCAL session_replication_role = replica;
+			UPDATE weir.outbox SET inserted_at = now() - interval '`+age+`'`)
+	}
+	says := func(headline string, exit int) {
+		t.Helper()
+		var status admin.Status
+		b.run("status", "--json").json(&status)
+		if !strings.HasSuffix(status.Title, headline) {
+			t.Errorf("want %q, got %q with %+v", headline, status.Title, status.Needs)
+		}
+		b.run("doctor", "--offline").wants(exit)
+	}
+	b.enqueue("cus_1")
+	waits("1 hour")
+	says("no relay runs. Nothing else needs you.", exitOK) // before the first start
+
+	b.run("run", "--once").wants(exitOK)
+	says("no relay runs. Nothing else needs you.", exitOK)
+	b.enqueue("cus_2")
+	waits("11 minutes")
+	says("no relay runs. One thing needs you now.", exitFindings)
+
+	b.confirm("maintenance", "pause", "stripe").wants(exitOK)
+	b.db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+		VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe"}}')`)
+	waits("6 minutes")
+	says("has paused the lane. One thing needs you now.", exitFindings)
+}
+
+// The slot shows at once that an idle relay was killed, long before its next report is due.
+func TestKilledRelayIsNotSaidToFlow(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	c.env = append(c.env, "WEIR_HTTP_LISTEN=off")
+	db.Exec(t, `SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')`)
+	db.Exec(t, `
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe"}}');
+INSERT INTO weir.reports VALUES (to_timestamp(1), 'far', now(), '{"stream": {"mode": "streaming"}}')`)
+	c.run("status").wants(exitOK, "Usage doesn't flow: the relay may have died. One thing needs you now.", "NOBODY READS IT")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/relay"
 )
 
 // healthWatch gives the log and the metrics the problems that weir status, weir doctor and the console show.
@@ -21,6 +22,8 @@ type healthWatch struct {
 	read    func(context.Context) (*admin.Overview, error)
 	changes func() int64 // rises whenever items or usage move
 	log     *problemLog
+	// own, unless nil, returns the relay's status. ok is false around an outage of Postgres, which has its own alert.
+	own func() (s relay.Status, ok bool)
 	// standstill, unless nil, learns from each look whether all relays stand by.
 	standstill *standstill
 
@@ -32,7 +35,12 @@ type healthWatch struct {
 	inspected  []problem.Case                 // those of the latest inspection that a look has found
 	open       atomic.Pointer[[]problem.Case] // nil before the first look
 	checked    atomic.Bool                    // a look has worked; set after open
+	// current is when a look last read the lanes and the queue, or when the watch began. It is nil after one that couldn't.
+	current atomic.Pointer[time.Time]
 }
+
+// outdatedAfter is how long the looks may have to wait, as behind a long audit, before the gauge no longer relies on them.
+const outdatedAfter = 2 * monitor.LookIdle
 
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
@@ -64,8 +72,14 @@ func (w *healthWatch) look(ctx context.Context) error {
 	}
 	w.failed = err != nil
 	if err != nil {
-		w.open.Store(new(append(slices.Clip(w.known), problem.Unchecked("weir's state", err))))
+		w.current.Store(nil)
+		// Whatever the cause, most alerts are blind now.
+		w.open.Store(new(append(slices.Clip(w.known), problem.Unchecked("weir's state", err).As(problem.Ticket))))
 		return err
+	}
+	w.current.Store(new(time.Now()))
+	if o.BacklogErr != nil || o.QueueErr != nil {
+		w.current.Store(nil)
 	}
 	w.allStandBy = o.Flow != nil && o.AllStandBy()
 	if w.standstill != nil {
@@ -100,6 +114,20 @@ func withEarlier(found, earlier []problem.Case) []problem.Case {
 	return all
 }
 
+// problems returns those of the latest look, with what the relay knows by itself. It is safe for concurrent use.
+func (w *healthWatch) problems() []problem.Case {
+	open := *cmp.Or(w.open.Load(), new([]problem.Case))
+	if w.own == nil {
+		return open
+	}
+	status, ok := w.own()
+	if !ok {
+		return open
+	}
+	current := w.current.Load()
+	return admin.WithOwn(open, status, current == nil || time.Since(*current) > outdatedAfter)
+}
+
 func (w *healthWatch) scrape(s metric.Scrape) {
 	s.Value("problems_checked", metric.Flag(w.checked.Load()),
 		"0 from a relay's start until it has first read the open problems, then 1.")
@@ -108,7 +136,7 @@ func (w *healthWatch) scrape(s metric.Scrape) {
 		"Take the maximum over relays.", "code", "exporter", "severity", "level")
 	type labels struct{ code, lane, severity, level string }
 	counts := map[labels]float64{}
-	for _, p := range *cmp.Or(w.open.Load(), new([]problem.Case)) {
+	for _, p := range w.problems() {
 		counts[labels{code: p.Code, lane: p.Lane, severity: string(p.Severity()), level: p.Verdict()}]++
 	}
 	for l, n := range counts {

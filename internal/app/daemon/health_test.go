@@ -4,12 +4,16 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/relay"
 )
 
 func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
@@ -48,6 +52,23 @@ func TestProblemsAreUncheckedUntilALookWorks(t *testing.T) {
 		}
 		if err := w.look(t.Context()); w.checked.Load() != (failure == nil) {
 			t.Errorf("checked is %t after %v", w.checked.Load(), err)
+		}
+	}
+}
+
+// A relay that may not read the overview still pages for what its own status shows, unless Postgres is down.
+func TestRefusedReadsPage(t *testing.T) {
+	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
+	w.read = func(context.Context) (*admin.Overview, error) { return nil, &pgconn.PgError{Code: "42501"} }
+	if err := w.look(t.Context()); err == nil {
+		t.Fatal("the look has worked")
+	}
+	status := relay.Status{Lanes: []relay.LaneStatus{{Name: "eu", HaltedBy: 7}}}
+	for _, reachable := range []bool{true, false} {
+		w.own = func() (relay.Status, bool) { return status, reachable }
+		found := w.problems()
+		if !found[0].Fails() || slices.ContainsFunc(found, problem.Case.Pages) != reachable {
+			t.Errorf("reachable is %t: got %+v", reachable, found)
 		}
 	}
 }

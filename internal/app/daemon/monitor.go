@@ -2,11 +2,13 @@ package daemon
 
 import (
 	"sync"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/relay"
 )
 
 // record adds what keeps in the database what the console and weir top show of a relay, and the jobs that look for
@@ -26,6 +28,8 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}
 	watch.read = w.measureUnbilled(watch.read)
 	watch.standstill = &w.standstill
+	watch.own = func() (relay.Status, bool) { return w.relay.Status(), w.outage.recovered() }
+	watch.current.Store(new(time.Now()))
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock, w.outage.recovered))
 	w.loops = append(w.loops, recorder.Run)

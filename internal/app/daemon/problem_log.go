@@ -59,7 +59,7 @@ func (l *problemLog) update(ctx context.Context, problems []problem.Case) {
 
 func (l *problemLog) logFound(ctx context.Context, key problemKey, p problem.Case) {
 	level := slog.LevelWarn
-	if p.Level == problem.Info {
+	if !p.Needy() {
 		level = slog.LevelInfo
 	}
 	began, ended := l.history.lines(l.database, p.Code)

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -76,7 +77,7 @@ func (d *Doctor) ok(check, format string, args ...any) { d.add(check, OK, "", fo
 func finding(check string, l Level, fix, format string, args ...any) Finding {
 	f := Finding{Check: check, Level: l, What: fmt.Sprintf(format, args...), Fix: fix}
 	if l != OK {
-		f.Code = "setup." + strings.Fields(check)[0]
+		f.Code = deliver.Setup.Named(strings.Fields(check)[0]).Code
 	}
 	return f
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // inSchema lists the checks that need weir's schema.
@@ -31,21 +30,18 @@ var inSchema = []func(*Doctor, context.Context){
 
 // checks has the check for each kind of problem. The others belong to "lanes".
 var checks = map[string]string{
-	"stopped": "relays", "polling": "relays", "copy": "copy", "old": "old items", "meters": "meters", "slot": "slots",
+	"old": "old items", "meters": "meters",
 	"subscription": "subscriptions", "retention": "retention", "account": "accounts", "thresholds": "thresholds",
-	"periods": "periods", "usage": "usage", "held": "usage", "lost": "audits", "counts": "audits", "unverified": "verification", "unchecked": "health",
-	"twice": "bills", "doubt": "bills", "reason": "bills", "queue": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
-	"relays": "relays", "gap": "not verified", "tables": "tables",
+	"periods": "periods", "usage": "usage", "held": "usage", "unverified": "verification", "unchecked": "health",
+	"doubt": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
+	"tables": "tables",
 }
 
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
 func (d *Doctor) health(ctx context.Context) {
 	d.problems = d.Health(ctx)
 	for _, p := range d.problems {
-		if p.Family() == "stopped" && p.Since == nil { // no relay has ever run
-			p.Level = problem.Info
-		}
-		d.findings = append(d.findings, findingOf(cmp.Or(checks[p.Family()], "lanes"), p))
+		d.findings = append(d.findings, findingOf(cmp.Or(p.Kind().Check, checks[p.Family()], "lanes"), p))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/relay"
 )
@@ -43,7 +44,7 @@ func takesNothing(ctx context.Context, e exporter.Exporter, found []Finding) (no
 
 // pauseOf returns the index of the problem that the relays have paused a lane, or -1.
 func (d *Doctor) pauseOf(lane string) int {
-	return slices.IndexFunc(d.problems, func(p problem.Case) bool { return p.Code == "paused.lane" && p.Lane == lane })
+	return slices.IndexFunc(d.problems, func(p problem.Case) bool { return p.Is(deliver.CantSend) && p.Lane == lane })
 }
 
 // joinPause adds the failure of a destination to the finding that the relays' lane is paused, if those relays have these
@@ -64,12 +65,13 @@ func (d *Doctor) joinPause(ctx context.Context, l provider) bool {
 	}
 	own := l.findings[0]
 	pause.Cause = "This check found: " + own.What
-	if pause.Level == problem.Bad || !worked {
+	if pause.Fails() || !worked {
 		pause.Text = strings.Replace(pause.Text, "No action needed: lane", "Lane", 1)
 		pause.Fix = own.Fix
-		pause.Broken = true
 	}
-	pause.Broken = pause.Broken || pause.Urgent
+	if !worked && !pause.Fails() {
+		pause = pause.As(problem.Ticket)
+	}
 	d.findings[at] = findingOf(own.Check, pause)
 	return true
 }

@@ -30,11 +30,9 @@
 //     providers' counts are never verified.
 //   - "invoiced": a relay has compared all lines of each Stripe lane's invoices in the last 26 hours.
 //
-// The problems are "needs" in the JSON of top and status, where fails_doctor marks those for which weir doctor exits
-// with 3. A lane is behind when its oldest open item is 5 minutes old. A failing step fails weir doctor once it has
-// blocked items for 30 seconds, an outage or a failing customer after an hour, and refused credentials at once. That no
-// relay runs doesn't, since a scheduled job may send the items. A killed relay is shown as silent after 12 seconds, or
-// 42 if it was idle.
+// The problems are "needs" in the JSON of top and status, each with its severity. A lane is behind when its oldest event
+// has waited for 5 minutes. A killed relay is shown as silent after 12 seconds, or 42 if it was idle. If it read the WAL,
+// the slot shows at once that it may have died.
 //
 // # The figures
 //

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -18,10 +19,7 @@ type Fleet struct {
 	Now    time.Time `json:"now"` // by the database's clock
 	Relays []Relay   `json:"relays"`
 	// Last is the relay that was heard last, alive or not, or nil.
-	Last *struct {
-		Owner string    `json:"owner"`
-		At    time.Time `json:"at"`
-	} `json:"last"`
+	Last *LastRelay `json:"last"`
 	// Dead are the relays that ended in the last day without stopping in order, and that no other has replaced.
 	Dead []DeadRelay `json:"dead_relays,omitempty"`
 	// HasOutboxTables reports that relays empty an outbox table here, or have done so. Any role can tell that.
@@ -30,6 +28,12 @@ type Fleet struct {
 	HasControls bool `json:"has_controls,omitempty"`
 	// HasEarlyMeters reports likewise that usage was counted for a meter whose every is under a minute.
 	HasEarlyMeters bool `json:"has_early_meters,omitempty"`
+}
+
+// LastRelay is a relay, and when it was heard.
+type LastRelay struct {
+	Owner string    `json:"owner"`
+	At    time.Time `json:"at"`
 }
 
 // DeadRelay is a relay that the others have given up.
@@ -46,6 +50,8 @@ type Relay struct {
 	Silent bool `json:"silent"`
 	// Gone reports that it has left the log without a word: it was killed, or is about to report why.
 	Gone bool `json:"gone,omitempty"`
+	// Streamed reports that its latest report, however old, says that it reads the log.
+	Streamed bool `json:"-"`
 	// Report is nil if it is silent, has only just started, or records nothing.
 	Report *Report `json:"report"`
 }
@@ -113,11 +119,17 @@ func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
 			r.Heard = r.SeenAt
 		}
 		r.Silent = f.Now.Sub(r.Heard) > idleFor || overdue && f.Now.Sub(r.Heard) > busyFor
+		r.Streamed = r.Report != nil && r.Report.Stream.Mode == replication.Streaming
 		if r.Silent || overdue {
 			r.Report = nil
 		}
 	}
 	return f, err
+}
+
+// Attended returns about when a relay last worked in the database, or nil if none ever has.
+func Attended(ctx context.Context, db machine.DB) (*time.Time, error) {
+	return fetch.Value[*time.Time](ctx, db, "read when a relay last worked", `SELECT max(seen_at) FROM weir.home`)
 }
 
 // Leader returns the relay that reads the log, or nil.

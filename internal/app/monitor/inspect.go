@@ -20,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -159,7 +160,7 @@ SELECT exporter, sum(cardinality(a.items))
 func checkSlots(ctx context.Context, in *Inspection) error {
 	found, err := checkpoint.Forgotten(ctx, in.DB, in.Slot)
 	for _, s := range found {
-		in.Add("slot.unused", problem.Warn, s.Fix(), "%s", ForgottenText(s))
+		in.found = append(in.found, new(deliver.SlotUnused.New(s.Fix(), "%s", ForgottenText(s))))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/relay"
@@ -23,19 +24,21 @@ func TestSymptomsLastAndFade(t *testing.T) {
 	}
 	for _, c := range []struct {
 		want         string // "": nothing is reported
-		level        problem.Level
+		severity     problem.Severity
 		after, fades time.Duration
 		set          func(*relay.Status)
 	}{
-		{"makes no progress in lane `stripe`", problem.Bad, 10 * time.Second, 0, stuck},
-		{"", problem.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
-		{"", problem.Info, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
-		{"came too late", problem.Warn, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
-		{"new slot (slot_lost)", problem.Warn, 0, 4 * time.Minute, recreated(replication.ReasonLost)},
-		{"new slot (other_timeline)", problem.Info, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
-		{"doesn't read the WAL: too much", problem.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
-		{"hasn't saved its WAL position", problem.Warn, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
-		{"", problem.Info, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
+		{"makes no progress in lane `stripe`", problem.Page, 10 * time.Second, 0, stuck},
+		{"", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
+		{"", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
+		{"came too late", problem.Warning, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
+		{"new slot (slot_lost)", problem.Ticket, 0, 20 * time.Minute, recreated(replication.ReasonLost)},
+		{"new slot (slot_missing)", problem.Warning, 0, 4 * time.Minute, recreated(replication.ReasonMissing)},
+		{"for over five minutes", problem.Ticket, 5 * time.Minute, 0, func(s *relay.Status) { s.Stream.Mode = replication.Creating }},
+		{"new slot (other_timeline)", problem.Note, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
+		{"doesn't read the WAL: too much", problem.Warning, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
+		{"hasn't saved its WAL position", problem.Ticket, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
+		{"", problem.Note, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
 	} {
 		r, began := &Recorder{DB: relaytest.Pool(t, db), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {
@@ -46,7 +49,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		check := func(s *sample, reported bool) {
 			t.Helper()
 			r.take(s)
-			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Level != c.level || !strings.Contains(got[0].Text, c.want)) {
+			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Severity() != c.severity || !strings.Contains(got[0].Text, c.want)) {
 				t.Errorf("%q after %v: want it reported: %t, got %+v", c.want, s.at.Sub(began), reported, got)
 			}
 		}
@@ -56,7 +59,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		if c.fades > 0 { // the count stays
 			check(at(c.fades+time.Second, c.set), false)
 		} else {
-			check(at(time.Minute+time.Second, func(*relay.Status) {}), false)
+			check(at(max(c.after, time.Minute)+time.Second, func(*relay.Status) {}), false)
 			check(at(time.Hour, c.set), false)
 		}
 		if err := r.write(t.Context(), at(time.Hour, c.set), time.Hour); err != nil {
@@ -66,6 +69,18 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.events WHERE strpos(text, $1) > 0`, c.want).Scan(&events)
 		if c.want != "" && events != 1 || err != nil {
 			t.Errorf("%q: want one event, got %d, %v", c.want, events, err)
+		}
+	}
+}
+
+// Late outcomes are harmless once, as after a pause of the host. If they keep coming, the lease is too short.
+func TestLateOutcomesThatKeepComingAreATicket(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	m := episodes{}
+	late := []symptom{{Case: deliver.StaleOutcomes.New("", "late"), fades: noticeFor}}
+	for i, want := range []problem.Severity{problem.Warning, problem.Warning, problem.Ticket} {
+		if got, _ := m.follow(began.Add(time.Duration(i)*3*time.Minute), late); len(got) != 1 || got[0].Severity() != want {
+			t.Errorf("after %d minutes: got %+v, want a %s", 3*i, got, want)
 		}
 	}
 }

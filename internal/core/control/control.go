@@ -27,17 +27,6 @@ type Pause struct {
 	Reason string    `json:"reason"`
 }
 
-const pausesSQL = `
-SELECT exporter, paused_at, paused_by, pause_reason
-  FROM weir.lane_controls
- WHERE paused_at IS NOT NULL
- ORDER BY exporter`
-
-// Pauses returns the pauses of all lanes.
-func Pauses(ctx context.Context, db machine.DB) ([]Pause, error) {
-	return fetch.Structs[Pause](ctx, db, "read the paused lanes", pausesSQL)
-}
-
 // Lane is what people have asked of one lane. The zero value is nothing.
 type Lane struct {
 	Pause    *Pause        // nil unless it is paused

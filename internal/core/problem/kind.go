@@ -20,7 +20,16 @@ const (
 	Warning Severity = "warning" // whoever looks: it raises no alert, and weir doctor passes
 	Ticket  Severity = "ticket"  // somebody, in working hours
 	Page    Severity = "page"    // somebody, now
+
+	// Passing is no problem: a check has found nothing wrong, which weir doctor says too.
+	Passing Severity = "ok"
 )
+
+// Exceeds reports whether a severity is graver than another.
+func (s Severity) Exceeds(other Severity) bool {
+	order := []Severity{Warning, Ticket, Page}
+	return slices.Index(order, s) > slices.Index(order, other)
+}
 
 // Kind is an entry of the catalogue. The engine that meets it declares it, in its file problems.go.
 type Kind struct {
@@ -114,6 +123,8 @@ func (c Case) As(s Severity) Case {
 	switch {
 	case c.Broken:
 		c.Level = Bad
+	case s == Passing:
+		c.Level = Passed
 	case s == Note:
 		c.Level = Info
 	default:

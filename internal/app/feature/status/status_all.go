@@ -68,7 +68,7 @@ func urgentFirst(a, b kit.Outcome[*admin.Status]) int {
 	return rank(a) - rank(b)
 }
 
-func isUrgent(p problem.Case) bool { return p.Urgent }
+func isUrgent(p problem.Case) bool { return p.Pages() }
 
 func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 	var read []*admin.Status
@@ -130,7 +130,7 @@ func statusRow(label string, s *admin.Status, shown []machine.State, totals map[
 		}
 	}
 	for _, n := range s.Needs {
-		if n.Level != problem.Info && !s.OnlyWaits {
+		if n.Needy() && !s.OnlyWaits {
 			needs++
 		}
 	}

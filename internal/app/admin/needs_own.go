@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
+)
+
+// WithOwn adds to the problems of an overview those that a relay's status shows, for its alerts: a database that refuses
+// the relay's statements may refuse its report and the overview too. The overview judges lanes better, so their status
+// counts only if it is outdated.
+func WithOwn(known []problem.Case, s relay.Status, outdated bool) []problem.Case {
+	self := monitor.Relay{Report: &monitor.Report{Troubles: s.Troubles}}
+	if s.Home.Away {
+		self.Report.Away = s.Home.String()
+	}
+	own := troubles(&Flow{Fleet: monitor.Fleet{Now: time.Now(), Relays: []monitor.Relay{self}}})
+	if outdated {
+		own = append(own, laneAlarms(s)...)
+	}
+	all := slices.Clone(known)
+	for _, p := range own {
+		elsewhere := func(k problem.Case) bool {
+			return p.Is(deliver.PlaceFails) && k.Is(deliver.OtherDestination) && k.Lane == p.Lane
+		}
+		same := func(k problem.Case) bool { return k.Code == p.Code && (k.Lane == p.Lane || k.Lane == "") }
+		switch i := slices.IndexFunc(all, same); {
+		case !p.Fails() || slices.ContainsFunc(known, elsewhere):
+		case i < 0:
+			all = append(all, p)
+		case p.Severity().Exceeds(all[i].Severity()):
+			all[i] = p
+		}
+	}
+	pageOnce(all)
+	return all
+}
+
+// laneAlarms returns what needs a person by a relay's status alone. The cases have only their kinds' titles.
+func laneAlarms(s relay.Status) (all []problem.Case) {
+	add := func(k *problem.Kind, lane string, holds bool) {
+		if holds {
+			all = append(all, k.New("", "%s", k.Title).In(lane))
+		}
+	}
+	add(deliver.Unstaged, "", s.Halves.Unstaged > 0)
+	add(deliver.Orphaned, "", s.Halves.Orphaned > 0)
+	for _, lane := range s.Unserved {
+		add(deliver.Unserved, lane, true)
+	}
+	for _, l := range s.Lanes {
+		rests := l.Paused == control.Paused && !l.Bills
+		add(deliver.Halted, l.Name, l.HaltedBy != 0)
+		add(deliver.CantSend, l.Name, l.Paused == schedule.Unauthorized)
+		add(deliver.SentElsewhere, l.Name, l.Elsewhere > 0)
+		add(deliver.Behind, l.Name, deref(l.OldestSeconds) > behindAfter.Seconds() && !rests)
+		add(deliver.Queued, "", l.Attention[machine.Rejected]+l.Attention[machine.Quarantined] > 0)
+		if l.Attention[machine.Uncertain] > 0 {
+			all = append(all, deliver.Queued.New("", "Items are uncertain").As(problem.Page))
+		}
+	}
+	return all
+}
