@@ -38,7 +38,8 @@ func TestItemsThatWaitNeedAPerson(t *testing.T) {
 			report.Paused, report.Pause = schedule.Unreachable, &relay.Pause{Since: since}
 		}
 		f, l := &Flow{Fleet: monitor.Fleet{Now: now}}, &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
-		l.join(&monitor.Relay{Gone: c.gone, Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
+		f.Relays = []monitor.Relay{{Gone: c.gone, Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}}}
+		l.join(&f.Relays[0])
 		f.add(l)
 		title := (&Overview{Flow: f, Needs: standstills(f)}).Needed()
 		if l.Standstill() != c.standstill || (title != "Nothing needs you.") != c.needs {

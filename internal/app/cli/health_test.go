@@ -119,8 +119,9 @@ func TestStatusAndDoctorAgreeOnWaits(t *testing.T) {
 		}
 		b.run("doctor", "--offline").wants(exit)
 	}
+	b.db.Exec(t, `UPDATE weir.home SET since = now() - interval '30 minutes'`) // older items would be those of a copy
 	b.enqueue("cus_1")
-	waits("1 hour")
+	waits("20 minutes")
 	says("no relay runs. Nothing else needs you.", exitOK) // before the first start
 
 	b.run("run", "--once").wants(exitOK)
@@ -129,7 +130,7 @@ func TestStatusAndDoctorAgreeOnWaits(t *testing.T) {
 	waits("11 minutes")
 	says("no relay runs. One thing needs you now.", exitFindings)
 
-	b.confirm("maintenance", "pause", "stripe").wants(exitOK)
+	pauseForMaintenance(b.cli, "stripe")
 	b.db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
 		VALUES ('far', '1', to_timestamp(1), now() + interval '1 day', '{"stripe": {"type": "stripe"}}')`)
 	waits("6 minutes")
