@@ -116,7 +116,7 @@ func (r *Relay) recount(every time.Duration) job.Job {
 	var err error
 	return job.Job{
 		Name:    "audit/counts",
-		Code:    job.OverdueCode,
+		Problem: job.Overdue,
 		Shared:  true,
 		Failure: "state counts not audited",
 		First:   every,

@@ -47,7 +47,7 @@ func (r *Relay) watch() job.Job {
 	w := newWatcher(r)
 	return job.Job{
 		Name:    "audit/items",
-		Code:    job.OverdueCode,
+		Problem: job.Overdue,
 		Run:     w.check,
 		Failure: "items not audited; delivery doesn't need it",
 		Pause:   func() time.Duration { return w.every - time.Since(w.began) },

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
 // failoverEchoes is how long after a failover the relays may still report its effects.
@@ -15,7 +16,7 @@ const failoverEchoes = monitor.TicketNotice + 5*time.Minute
 // noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning or note says what to do.
 func (f *Flow) noteFailoverEffects(all []problem.Case) {
 	recent := func(p problem.Case) bool {
-		tellsOfOne := p.Code == "doubt.lost_commits" && p.Needy() || p.Is(deliver.FormerPrimary)
+		tellsOfOne := p.Is(failover.LostCommits) && p.Needy() || p.Is(deliver.FormerPrimary)
 		return tellsOfOne && p.Since != nil && f.Age(*p.Since) < failoverEchoes
 	}
 	if !slices.ContainsFunc(all, recent) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
 func TestWaitingForSumsCallsNobodyAndHidesNothing(t *testing.T) {
@@ -21,12 +22,13 @@ func TestWaitingForSumsCallsNobodyAndHidesNothing(t *testing.T) {
 		"overdue":            {func(s *situation) { s.lane.Since = s.ago(3 * time.Hour) }, "oldest item has waited for 3h0m"},
 		"paused":             {func(s *situation) { s.pause(16 * time.Minute) }, "ann"},
 		"an invoice is near": {func(s *situation) {
-			s.safety.Problems[0].Level, s.safety.Problems[0].By = problem.Warn, s.ago(-20*time.Minute)
+			s.safety.Problems[0].Set(problem.Page)
+			s.safety.Problems[0].By = s.ago(-20 * time.Minute)
 		}, "old items"},
 	} {
 		o := overviewOf(func(s *situation) {
 			s.lane.Since, s.lane.AwaitsSums = s.ago(16*time.Minute), true
-			s.safety.Problems = []problem.Case{{Code: "old.awaiting_sums", Text: "old items"}}
+			s.safety.Problems = []problem.Case{failover.AwaitingSums.New("", "old items")}
 			c.arrange(s)
 		})
 		if c.urgent == "" && o.Title != "Usage flows. Nothing needs you." ||

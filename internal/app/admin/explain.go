@@ -12,13 +12,14 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Explain says why a customer is billed what it is billed, by all databases. One of several may take patience for each step.
 func Explain(ctx context.Context, all shards.Set, patience time.Duration, q explained.Query) (*explained.Report, error) {
 	c := explained.Config{Lanes: map[string]explained.Lane{}, Patience: patience, HeldFor: func(reason string) string {
-		words := HeldFor(reason).Words
+		words := count.HeldFor(reason).Title
 		return strings.ToLower(words[:1]) + words[1:]
 	}}
 	for _, d := range all {

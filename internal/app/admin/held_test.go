@@ -6,11 +6,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // Usage that waits for a fault of the database is owed. Nobody is told to give it up.
 func TestNoWriteOffForAFault(t *testing.T) {
-	unreadable := []problem.Case{{Code: "payers.view"}}
+	unreadable := []problem.Case{payers.ViewFails.New("correct the view", "")}
 	for _, c := range []struct {
 		reason   string
 		problems []problem.Case
@@ -22,8 +24,8 @@ func TestNoWriteOffForAFault(t *testing.T) {
 		{"item_refused: permission denied for table outbox", nil, false},
 		{"item_locked by process 7", nil, false},
 	} {
-		held := monitor.Held{Reason: c.reason}
-		fix := differences(&monitor.Safety{Held: []monitor.Held{held}, Problems: c.problems}, "Stripe")[0].Fix
+		held := count.HeldUsage{Reason: c.reason}
+		fix := differences(&monitor.Safety{Held: []count.HeldUsage{held}, Problems: c.problems}, "Stripe")[0].Fix
 		if strings.Contains(fix, "write-off") != c.offered {
 			t.Errorf("%+v: %s", c, fix)
 		}

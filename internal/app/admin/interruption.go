@@ -10,6 +10,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
@@ -37,12 +40,12 @@ type interruption struct {
 
 // stoppedSources has the problems that keep rows from becoming items, by code.
 var stoppedSources = map[string]string{
-	"usage.no_meters":      "no relay has meters to count it",
-	"usage.uncounted":      "no relay counts it",
-	"usage.source":         "a table can't be counted",
-	"tables.unreadable":    "a meter's SQL fails",
-	"tables.unrecorded":    "weir's triggers on a table are off or not set up",
-	"subscription.failing": "the rows of a table don't become items",
+	count.NoMeters.Code:       "no relay has meters to count it",
+	count.Lags.Code:           "no relay counts it",
+	count.SourceFails.Code:    "a table can't be counted",
+	follow.Unreadable.Code:    "a meter's SQL fails",
+	follow.Unrecorded.Code:    "weir's triggers on a table are off or not set up",
+	subscription.Failing.Code: "the rows of a table don't become items",
 }
 
 // interruptions returns what stops or delays the flow, the worst first, and a cause before its effects.

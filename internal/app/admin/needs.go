@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -85,7 +86,7 @@ func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 			"The counts are corrected, and this notice disappears after the next audit.",
 			"The counts of states were off by %s. That affects no item.", agreeing(n, "item", "items")))
 	}
-	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Code == "usage.drift" })
+	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Is(unbilled.Drift) })
 	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
 		p := deliver.Unplaced.New("`weir usage status` and `weir usage audit` say where.",
 			"The rows of usage differ from what the windows have.")

@@ -1,17 +1,15 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -150,72 +148,7 @@ func differences(s *monitor.Safety, provider string) (all []problem.Case) {
 			Fix: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
 	}
 	all = append(all, streamProblems(s)...)
-	for _, held := range byCause(s.Held) {
-		all = append(all, heldProblem(s, held))
-	}
-	return all
-}
-
-// byCause groups the held usage of all meters by why it is held.
-func byCause(all []monitor.Held) (groups [][]monitor.Held) {
-	for _, h := range all {
-		sameCause := func(g []monitor.Held) bool { return g[0].Reason == h.Reason && g[0].RowLane == h.RowLane }
-		if i := slices.IndexFunc(groups, sameCause); i >= 0 {
-			groups[i] = append(groups[i], h)
-		} else {
-			groups = append(groups, []monitor.Held{h})
-		}
-	}
-	return groups
-}
-
-// heldProblem describes the usage that is held for one cause. Its Subject and Amount are those of the first meter.
-func heldProblem(s *monitor.Safety, held []monitor.Held) problem.Case {
-	first := held[0]
-	why := HeldFor(first.Reason).InLane(first.RowLane).ForMeter(first.Meter)
-	n := problem.Case{Code: "held." + why.Code, Level: problem.Warn, Unbilled: true, Fix: why.Mend}
-	n.Subject = problem.Subject{Meter: first.Meter, Tenant: first.Tenant}
-	n.Amount = first.Amount
-	var meters []string
-	var parts []unbilled.Part
-	for _, h := range held {
-		meters = append(meters, cmp.Or(h.Meter, "?"))
-		parts = append(parts, heldParts(h)...)
-		n.Since = earliest(n.Since, &h.Since)
-		n.By = earliest(n.By, &h.Closes)
-	}
-	n.Text = fmt.Sprintf("Usage is held on %s: %s (`%s`).", meterNames(meters), why.Words, first.Reason)
-	if slices.ContainsFunc(held, func(h monitor.Held) bool { return h.Tenant != "" }) {
-		n.Text += " That is " + sanitize.Line(unbilled.Add(parts).Whose()) + "."
-	}
-	unread := slices.IndexFunc(s.Problems, func(p problem.Case) bool { return p.Code == "payers.view" })
-	asked := slices.IndexFunc(s.Problems, func(p problem.Case) bool { return p.Code == config.MeterQuestion && p.Meter == first.Meter })
-	switch {
-	case (why.Code == "unknown_meter" || why.Code == "meter_question") && asked >= 0:
-		n.Fix = s.Problems[asked].Fix + "."
-	case why.Code == "no_customer" && unread >= 0:
-		n.Fix = "weir can't read the customers, so the tenant may have one: " + s.Problems[unread].Fix + "."
-	case !slices.Contains(heldWithOwnRemedy, why.Code):
-		n.Fix += " To give the usage up, run " + writeOffCommand(first.Reason) + "."
-	}
-	if slices.ContainsFunc(held, func(h monitor.Held) bool { return h.Partial }) {
-		n.Text = "At least " + n.Text
-	}
-	return n
-}
-
-func heldParts(h monitor.Held) (parts []unbilled.Part) {
-	why := HeldFor(h.Reason)
-	add := func(share unbilled.Share) {
-		parts = append(parts, unbilled.Part{Meter: h.Meter, Reason: "held." + why.Code, Why: why.Words, Share: share})
-	}
-	for _, s := range h.Shares {
-		add(unbilled.Share{Tenant: s.Tenant, Quantity: unbilled.QuantityOf(s.Amount), Rows: s.Rows})
-	}
-	if h.Partial {
-		add(unbilled.UnknownRest)
-	}
-	return parts
+	return append(all, count.HeldCases(s.Held, s.Problems, payers.ViewFix(s.Problems))...)
 }
 
 // unverifiable returns the lanes whose comparison with the provider's sums fails.

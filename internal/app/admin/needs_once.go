@@ -8,8 +8,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/providers"
 )
 
 // This file gives one cause one problem: it drops what only follows from a lane's pause, lets no effect page beside its
@@ -48,12 +53,12 @@ func severityBeside(cause, p problem.Case) problem.Severity {
 		p.Is(deliver.MayHaveDied) && cause.Is(deliver.MayHaveDied),
 		p.Is(deliver.PlaceFails) && cause.Is(deliver.CommitFails, deliver.LookFails):
 		return problem.Warning
-	case stop >= 0 && (p.Is(deliver.CountingFails) || stopsCounting(p) || p.Code == "subscription.failing"),
+	case stop >= 0 && (p.Is(deliver.CountingFails) || stopsCounting(p) || p.Is(subscription.Failing)),
 		stop >= 0 && p.Is(deliver.Unserved) && !cause.Is(deliver.NoRelay),
 		cause.Is(deliver.StageFails) && p.Is(deliver.SchemaFails, deliver.Unstaged, deliver.Orphaned),
-		cause.Is(deliver.RowFails) && p.Code == "row.refused",
+		cause.Is(deliver.RowFails) && p.Is(deliver.RowRefused),
 		cause.Is(deliver.CountingFails) && stopsCounting(p),
-		stopsCounting(cause) && p.Code == "usage.uncounted":
+		stopsCounting(cause) && p.Is(count.Lags):
 		return problem.Ticket
 	}
 	return problem.Page
@@ -66,7 +71,7 @@ var stopEffects = []*problem.Kind{
 }
 
 func stopsCounting(p problem.Case) bool {
-	return p.Code == "usage.no_meters" || p.Code == "usage.source" || p.Code == "usage.uncounted"
+	return p.Is(count.NoMeters, count.SourceFails, count.Lags)
 }
 
 // stoppedByProvider returns a lane if its items wait because its provider is down or refuses the key, and otherwise nil.
@@ -89,13 +94,10 @@ func (f *Flow) followsFromPause(p problem.Case) bool {
 	if l == nil {
 		return false
 	}
-	switch p.Code {
-	case "unverified.sums", "periods.failing", "cutover.failing", job.OverdueCode:
-		return true
-	case "account.credentials_refused":
+	if p.Is(providers.CredentialsRefused) {
 		return l.Paused.Paused == schedule.Unauthorized
 	}
-	return false
+	return p.Code == "unverified.sums" || p.Is(periods.Failing, cutover.WatchFails, job.Overdue)
 }
 
 // joinMeters returns the problems, with one for all meters that have the same problem and the same fix. That one keeps the
@@ -153,14 +155,14 @@ func (g meterGroup) problem() problem.Case {
 		joined.By = earliest(joined.By, p.By)
 	}
 	if len(alike) > 0 {
-		texts[0] += " The same holds for " + meterNames(alike) + "."
+		texts[0] += " The same holds for " + problem.MeterNames(alike) + "."
 	}
 	if more := len(texts) - textsJoined; more > 0 {
 		texts = append(texts[:textsJoined], fmt.Sprintf("It is similar for %s.", agreeing(int64(more), "more meter", "more meters")))
 	}
 	joined.Text = strings.Join(texts, " ")
 	if len(withOwnFix) > 0 {
-		joined.Fix = sentence(joined.Fix) + " Do the same for " + meterNames(withOwnFix) + "."
+		joined.Fix = sentence(joined.Fix) + " Do the same for " + problem.MeterNames(withOwnFix) + "."
 	}
 	return joined
 }
@@ -180,15 +182,6 @@ func equalButMeter(a, meterOfA, b, meterOfB string) bool {
 		}
 	}
 	return a == b
-}
-
-// meterNames names meters, as in "meters `calls` and `tokens`".
-func meterNames(meters []string) string {
-	if len(meters) == 1 {
-		return "meter `" + meters[0] + "`"
-	}
-	last := len(meters) - 1
-	return "meters `" + strings.Join(meters[:last], "`, `") + "` and `" + meters[last] + "`"
 }
 
 // sentence returns a text with a full stop.

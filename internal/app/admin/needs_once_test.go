@@ -8,7 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -26,9 +28,9 @@ func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 	s := &monitor.Safety{}
 	for i, meter := range []string{"calls", "images", "tokens"} {
 		for _, reason := range []string{"no_customer", "unknown_meter"} {
-			h := monitor.Held{Meter: meter, Reason: reason, Tenant: "acme", Amount: "5", Since: now}
+			h := count.HeldUsage{Meter: meter, Reason: reason, Tenant: "acme", Amount: "5", Since: now}
 			h.Closes = now.Add(time.Duration(9-i) * time.Hour)
-			h.Shares = []monitor.HeldShare{{Tenant: "acme", Amount: "5"}}
+			h.Shares = []count.HeldShare{{Tenant: "acme", Amount: "5"}}
 			s.Held = append(s.Held, h)
 		}
 	}
@@ -49,7 +51,7 @@ func TestPauseStandsForItsEffects(t *testing.T) {
 	effects := []problem.Case{
 		problem.New("periods.failing", problem.Bad, "", "in the lane").In("stripe"),
 		problem.New("periods.failing", problem.Warn, "", "in another lane").In("other"),
-		problem.New("account.credentials_refused", problem.Warn, "", "the key").In("stripe"),
+		providers.CredentialsRefused.New("", "the key").In("stripe"),
 	}
 	for name, tt := range map[string]struct {
 		paused  string

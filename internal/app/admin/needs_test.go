@@ -21,7 +21,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	f := &Flow{Fleet: monitor.Fleet{Now: now}}
 	s := &monitor.Safety{
 		Closes: new(now.Add(24 * time.Hour)),
-		Held: []monitor.Held{
+		Held: []count.HeldUsage{
 			{Reason: "no_customer", Closes: now.Add(48 * time.Hour)},
 			{Reason: "unknown_meter", Closes: now.Add(time.Hour)},
 		},

@@ -133,7 +133,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.
 	parts, heldItems, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
 		for _, h := range o.Safety.Held {
-			parts = append(parts, heldParts(h)...)
+			parts = append(parts, h.Parts()...)
 		}
 	}
 	parts = append(parts, db.invoiceParts(lines, differing, parts, heldItems...)...)

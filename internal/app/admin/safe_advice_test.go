@@ -5,7 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
@@ -18,8 +19,10 @@ func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
 	for _, code := range Codes() {
 		all[code] = ReasonFor(machine.Quarantined, code).Mend
 	}
-	for _, r := range heldReasons {
-		all["held."+r.Code] = r.Mend
+	for _, k := range problem.Catalogue() {
+		if reason, held := strings.CutPrefix(k.Code, "held."); held {
+			all[k.Code] = count.HeldFor(reason).Fix
+		}
 	}
 	for _, fault := range []string{otherDifference, "billed_twice", "no_price", "no_subscription", refund} {
 		all["invoice."+fault] = wrongBill{fault: verdict.Code(fault), customers: []string{"cus_1"}}.problem().Fix
@@ -27,17 +30,6 @@ func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
 	for code, advice := range all {
 		if enters.MatchString(advice) && !limits.MatchString(advice) {
 			t.Errorf("%s: whoever follows this twice bills twice: %s", code, advice)
-		}
-	}
-}
-
-// Without a flag, weir usage write-off refuses to run.
-func TestAdvisedWriteOffSelectsItsUsage(t *testing.T) {
-	for _, r := range heldReasons {
-		for _, advice := range []string{HeldFor(r.Code).Mend, heldProblem(&monitor.Safety{}, []monitor.Held{{Reason: r.Code}}).Fix} {
-			if strings.Count(advice, "usage write-off") != strings.Count(advice, "usage write-off --held "+r.Code+"`") {
-				t.Errorf("%s: %s", r.Code, advice)
-			}
 		}
 	}
 }

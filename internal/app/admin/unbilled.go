@@ -150,25 +150,6 @@ func (db *Database) meterOf(event string) string {
 // kindsWithParts are the kinds of problems whose usage is read from its own table.
 var kindsWithParts = []string{"held", "invoice", "reason", "queue"}
 
-// problemTitles has a few words for the other problems that leave usage unbilled.
-var problemTitles = map[string]string{
-	"usage.no_meters":   "No relay counts raw usage",
-	"trouble.counting":  "A relay can't count usage",
-	"usage.levels_held": "No relay has the meter of these levels",
-	"usage.same_key":    "Keys have levels in two series",
-	"meters.question":   "A meter's settings would bill it wrongly",
-	"usage.source":      "A source of usage can't be counted",
-	unbilled.DriftCode:  unbilled.DriftWords,
-	"tables.unpriced":   "Rows lack the price that they look up",
-	"subscription.held": "Rows of a subscription can't become items",
-	"payers.no_price":   "The subscription has no price for it",
-	"payers.not_paying": "A subscriber's tenants are all marked as free",
-	"payers.unnamed":    "A subscriber has no tenant",
-
-	"payers.no_subscription": "The customer has no subscription",
-	"payers.meter_replaced":  "The price is on a meter that was replaced",
-}
-
 // problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.
 func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (parts []unbilled.Part, _ error) {
 	escaped := false
@@ -177,13 +158,13 @@ func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (
 		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Family()) {
 			continue
 		}
-		if p.Code == unbilled.DriftCode && p.Tenant != "" { // it names only the largest of its differences
+		if p.Is(unbilled.Drift) && p.Tenant != "" { // it names only the largest of its differences
 			escaped = true
 			continue
 		}
 		share := unbilled.Share{Tenant: p.Tenant, Customer: p.Customer, Quantity: unbilled.QuantityOf(p.Amount)}
 		share.Anybody = share.Name() == ""
-		why := cmp.Or(problemTitles[p.Code], "See the problem of this code")
+		why := p.Kind().Title
 		parts = append(parts, unbilled.Part{Meter: db.meterOf(p.Meter), Reason: p.Code, Why: why, Share: share})
 	}
 	if !escaped {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
@@ -19,16 +21,7 @@ const night = 16 * time.Hour
 
 // pages reports whether a problem pages, although it has no kind that says so.
 func pages(p problem.Case) bool {
-	switch p.Code {
-	case "row.refused", "cutover.two_reporters", "cutover.databases_differ",
-		"usage.no_meters", "usage.source", "usage.uncounted", "subscription.failing", "tables.unreadable", "tables.unrecorded":
-		return p.Level != problem.Info
-	case payers.DoubledCode: // what is held makes its lane fall behind
-		return p.Level == problem.Bad
-	case "old.awaiting_sums": // an invoice is near
-		return p.By != nil
-	}
-	return false
+	return p.Code == payers.DoubledCode && p.Level == problem.Bad // what is held makes its lane fall behind
 }
 
 // behindAt returns when the wait of a lane begins to page, or nil if it never does. Only a lane of messages may rest
@@ -55,9 +48,9 @@ var (
 // explainsWait reports whether a problem is why the events of a lane wait.
 func explainsWait(p problem.Case, l *Lane) bool {
 	switch {
-	case p.Code == "subscription.failing", p.Code == "subscription.held":
+	case p.Is(subscription.Failing, subscription.RowsHeld):
 		return l.InTable != nil
-	case p.Is(deliver.CountingFails), p.Code == "usage.uncounted":
+	case p.Is(deliver.CountingFails), p.Is(count.Lags):
 		return l.InUsage != nil
 	}
 	return p.Lane == l.Lane && p.Is(waits...)

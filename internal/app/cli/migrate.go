@@ -207,11 +207,7 @@ func (u *Upgrade) applyFollowed(ctx context.Context, db *admin.Database, confirm
 		return err
 	}
 	for _, p := range earlierBills {
-		label := "Note: "
-		if p.Level == problem.Warn {
-			label = "Warning: "
-		}
-		u.Notes = append(u.Notes, sanitize.Line(label+p.Text), "→ "+p.Fix)
+		u.Notes = append(u.Notes, sanitize.Line("Note: "+p.Text), "→ "+p.Fix)
 	}
 	problems, err := s.Problems(ctx, db)
 	u.noteUnbilled(problems)

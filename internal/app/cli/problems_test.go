@@ -117,7 +117,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	c.run("run", "--once")
 	w := watchRelay(c)
 	problems := w.shows(map[string]doctor.Level{
-		"usage.silent":       doctor.Warn,
+		"usage.silent":       doctor.Fail,
 		"subscription.held":  doctor.Fail,
 		"held.unknown_meter": doctor.Fail,
 	})
@@ -128,7 +128,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 		t.Errorf("the overview doesn't count two cases:\n%s", page)
 	}
 	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 3 || !strings.Contains(page, "Three things need you") {
-		t.Errorf("the queue doesn't list the two cases and the warning:\n%s", page)
+		t.Errorf("the queue doesn't list the three cases:\n%s", page)
 	}
 }
 

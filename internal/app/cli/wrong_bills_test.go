@@ -13,7 +13,13 @@ import (
 )
 
 // warnings returns what weir doctor says under a code. It must be a warning.
-func (c *cli) warnings(code string) (texts []string) {
+func (c *cli) warnings(code string) []string {
+	c.t.Helper()
+	return c.findingsOf(code, doctor.Warn)
+}
+
+// findingsOf is warnings for any level.
+func (c *cli) findingsOf(code string, level doctor.Level) (texts []string) {
 	c.t.Helper()
 	var found []struct{ Code, Level, What, Fix string }
 	c.run("doctor", "--json").json(&found)
@@ -21,8 +27,8 @@ func (c *cli) warnings(code string) (texts []string) {
 		if f.Code != code {
 			continue
 		}
-		if f.Level != string(doctor.Warn) {
-			c.t.Errorf("want a warning, got %+v", f)
+		if f.Level != string(level) {
+			c.t.Errorf("want the level %s, got %+v", level, f)
 		}
 		texts = append(texts, f.What+" → "+f.Fix)
 	}
@@ -125,7 +131,7 @@ func TestSubscriptionsThatBillNothingTwiceRaiseNoWarning(t *testing.T) {
 	s.warnsOfTwoSubscriptions()
 }
 
-func TestPayingTenantWithoutACustomerIsAWarningAfterADay(t *testing.T) {
+func TestPayingTenantWithoutACustomerIsReportedAfterADay(t *testing.T) {
 	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	const code = "payers.no_customer"
@@ -136,18 +142,18 @@ func TestPayingTenantWithoutACustomerIsAWarningAfterADay(t *testing.T) {
 		VALUES ('acme', true), ('free', NULL), ('flat', false), ('upgraded', false)`)
 	s.work()
 	age("23 hours")
-	if texts := s.warnings(code); texts != nil {
+	if texts := s.findingsOf(code, doctor.Fail); texts != nil {
 		t.Errorf("within a day: %q", texts)
 	}
 	s.db.Exec(t, `UPDATE weir.customers SET paying = true WHERE tenant_key = 'upgraded'`)
 	s.db.Exec(t, `UPDATE weir.customers SET meters = '{tokens}' WHERE tenant_key = 'acme'`)
 	age("2 hours")
-	if texts := s.warnings(code); len(texts) != 1 || !strings.HasPrefix(texts[0], `tenant "acme" has had`) {
+	if texts := s.findingsOf(code, doctor.Fail); len(texts) != 1 || !strings.HasPrefix(texts[0], `tenant "acme" has had`) {
 		t.Errorf("after a day: %q", texts)
 	}
-	s.run("doctor").wants(exitOK, "acme")
+	s.run("doctor").wants(exitFindings, "acme")
 	s.db.Exec(t, `UPDATE weir.customers SET customer = 'cus_acme' WHERE tenant_key = 'acme'`)
-	if texts := s.warnings(code); texts != nil {
+	if texts := s.findingsOf(code, doctor.Fail); texts != nil {
 		t.Errorf("with a customer: %q", texts)
 	}
 }

@@ -10,12 +10,9 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
-// MeterQuestion is the code of a meter's settings that could bill wrongly. Relays don't store them: the meter keeps its
-// stored rule, and a new one's usage waits. All other meters go on.
-const MeterQuestion = "meters.question"
-
-// MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each. It is Unbilled
-// if the meter can't keep its stored rule either, so that relays must hold its usage.
+// MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each. Relays don't
+// store such settings: the meter keeps its stored rule, and a new one's usage waits. The problem is Unbilled if the
+// meter can't keep its stored rule either.
 func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []problem.Case, _ error) {
 	if len(c.Usage.Meters) == 0 {
 		return nil, nil
@@ -44,11 +41,10 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []pr
 		if known && !holds {
 			meanwhile = "It keeps its stored rule"
 		}
-		p := problem.New(MeterQuestion, problem.Warn, d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
+		p := count.MeterQuestion.New(d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
 		p.Meter = name
-		p.Broken = true
 		p.Unbilled = holds
-		all = append(all, p)
+		all = append(all, p.As(problem.Ticket))
 	}
 	return all, nil
 }

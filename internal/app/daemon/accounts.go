@@ -102,7 +102,7 @@ func (s *billingLanes) inspect(ctx context.Context) error {
 		l.inspect(ctx, firstLook)
 		var wrong []string
 		for _, p := range l.latest() {
-			if p.Broken {
+			if p.Fails() {
 				wrong = append(wrong, p.Name()+": "+withMeter(p)+": "+p.Fix)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -38,7 +39,7 @@ func TestStripeLaneReports(t *testing.T) {
 	if err := accounts.open(); err != nil {
 		t.Fatal(err)
 	}
-	found := []problem.Case{problem.New("account.no_meters", problem.Bad, "create one", "there are none")}
+	found := []problem.Case{providers.Issue("no_meters", true, "", "there are none", "create one")}
 	accounts.lanes[0].report(found, nil)
 	accounts.lanes[0].report(found, nil)
 	if n := strings.Count(said.String(), "there are none"); n != 1 {

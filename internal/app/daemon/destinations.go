@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -31,7 +32,7 @@ type destination struct {
 const firstLook = 5 * time.Second
 
 // logLevels are those of a check's results. All others are information.
-var logLevels = map[problem.Level]slog.Level{problem.Bad: slog.LevelError, problem.Warn: slog.LevelWarn}
+var logLevels = map[problem.Severity]slog.Level{problem.Ticket: slog.LevelError, problem.Warning: slog.LevelWarn}
 
 func (d *destination) latest() []problem.Case {
 	return *cmp.Or(d.found.Load(), new([]problem.Case))
@@ -51,19 +52,19 @@ func (d *destination) note(found []problem.Case) {
 			log = log.With("fix", p.Fix)
 		}
 		var attrs []any
-		if p.Broken {
+		if p.Fails() {
 			attrs = []any{"problem", p.Code}
 		}
-		log.Log(context.Background(), logLevels[p.Level], p.Text, attrs...)
+		log.Log(context.Background(), logLevels[p.Severity()], p.Text, attrs...)
 	}
 	d.found.Store(&found)
 }
 
-// problems returns the errors of the latest check. They may be an hour old, so they don't fail weir doctor.
+// problems returns the errors of the latest check.
 func (d *destination) problems() (all []problem.Case) {
 	for _, found := range d.latest() {
-		if found.Broken && !d.unknown.Load() {
-			p := problem.New(found.Code, problem.Warn, found.Fix+"; relays check again within an hour",
+		if found.Fails() && !d.unknown.Load() {
+			p := found.Kind().New(found.Fix+"; relays check again within an hour",
 				"The %s of lane `%s` has found an error: %s", d.check, d.name, withMeter(found))
 			p.Meter = found.Meter
 			all = append(all, p.In(d.name))
@@ -113,7 +114,7 @@ func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
 func (b *broker) inspect(ctx context.Context, patience time.Duration) {
 	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if found := lanes.Check(asking, b.exporter, "account.broker"); ctx.Err() == nil {
+	if found := lanes.Check(asking, b.exporter, providers.Broker.Code); ctx.Err() == nil {
 		b.note(found)
 	}
 }

@@ -45,7 +45,7 @@ const outdatedAfter = 2 * monitor.LookIdle
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
 		Name:    "health",
-		Code:    job.OverdueCode,
+		Problem: job.Overdue,
 		Failure: "weir's problems can't be read; delivery doesn't need them",
 		First:   monitor.LookBusy,
 		Every:   monitor.LookBusy,

@@ -13,11 +13,12 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/relay"
 )
 
 func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
-	found := []problem.Case{problem.New("payers.view", problem.Bad, "", "")}
+	found := []problem.Case{payers.ViewFails.New("", "")}
 	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
 	for _, step := range []struct {
 		name     string

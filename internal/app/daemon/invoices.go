@@ -79,7 +79,7 @@ func (k *invoiceKeepers) jobs() (all []job.Job) {
 		all = append(all, job.Job{
 			Name:    "invoices/" + keeper.Lane,
 			Failure: "invoices couldn't be compared in lane " + keeper.Lane,
-			Code:    job.OverdueCode,
+			Problem: job.Overdue,
 			Lane:    keeper.Lane,
 			Bills:   true,
 			Shared:  true,

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/providers"
 )
 
 // meterDoubts has the meters whose settings this relay must not store. It is safe for concurrent use.
@@ -50,7 +50,7 @@ func (w *work) doubtMeters(ctx context.Context) error {
 	for _, l := range w.accounts.lanes {
 		for _, p := range l.latest() { // its check has logged it
 			for name, m := range sorted.Map(c.Usage.Meters) {
-				if p.Code == lanes.WrongFormula && m.Lane == l.name && c.Event(name) == p.Meter {
+				if p.Is(providers.WrongFormula) && m.Lane == l.name && c.Event(name) == p.Meter {
 					names = append(names, name)
 				}
 			}

@@ -35,8 +35,8 @@ func (w *work) followPayers(counter *count.Counter) {
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers",
 			Failure: "weir doesn't learn who pays",
-			FoundAs: "payers.view",
-			Code:    job.OverdueCode,
+			FoundAs: payers.ViewFails,
+			Problem: job.Overdue,
 			Bills:   true,
 			Shared:  true,
 			Every:   time.Minute,
@@ -49,7 +49,7 @@ func (w *work) followPayers(counter *count.Counter) {
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers/unread",
 			Failure: "the usage of new payers waits",
-			Code:    job.OverdueCode,
+			Problem: job.Overdue,
 			Bills:   true,
 			Shared:  true,
 			Every:   time.Minute,

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,8 @@ type remover struct {
 type removingLane struct {
 	retention.Lane
 	dueAt   time.Time
-	failure error // of the latest try
+	failure error     // of the latest try
+	staying time.Time // since when unconfirmed items stay; zero if none do
 }
 
 func (w *work) remover() *remover {
@@ -83,7 +85,8 @@ func (r *remover) jobs() []job.Job {
 		return job.Job{
 			Name:    "retention/" + table,
 			Failure: "old rows of " + table + " aren't removed",
-			Code:    "retention.failing",
+			Problem: retention.Failing,
+			Grace:   retention.Grace,
 			Every:   r.Settings.Retention.Interval,
 			Ready:   r.ready,
 			Lock:    &lock,
@@ -119,7 +122,8 @@ func (r *remover) jobs() []job.Job {
 		{
 			Name:    "retention/packs",
 			Failure: "old items aren't packed",
-			Code:    "retention.failing",
+			Problem: retention.Failing,
+			Grace:   retention.Grace,
 			Every:   r.Settings.Retention.Interval,
 			Ready:   r.ready,
 			Run:     r.pack,
@@ -154,7 +158,15 @@ func (r *remover) ready() bool {
 	return false
 }
 
-func (r *remover) problems() []problem.Case { return *r.stuck.Load() }
+func (r *remover) problems() []problem.Case {
+	all := slices.Clone(*r.stuck.Load())
+	for i, p := range all {
+		if time.Since(*p.Since) < retention.Grace {
+			all[i].Set(problem.Warning)
+		}
+	}
+	return all
+}
 
 func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 	if len(r.lanes) == 0 {
@@ -173,11 +185,16 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 			removed += r.removeFrom(ctx, l)
 		}
 		failed = errors.Join(failed, l.failure)
-		if l.Unconfirmed > 0 {
-			stuck = append(stuck, problem.New("retention.unconfirmed", problem.Warn,
-				"run `weir reconcile list` to see which hours differ; `weir retention` shows the lane's rule",
-				"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane))
+		if l.Unconfirmed == 0 {
+			l.staying = time.Time{}
+			continue
 		}
+		l.staying = cmp.Or(l.staying, time.Now())
+		p := retention.Unconfirmed.New(
+			"run `weir reconcile list` to see which hours differ; `weir retention` shows the lane's rule",
+			"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane)
+		p.Since = new(l.staying)
+		stuck = append(stuck, p)
 	}
 	return removed, failed
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/providers"
 )
 
 // secretWatch reports the lanes whose secret was replaced by one that can't be used. Such a lane works until its old
@@ -30,7 +31,7 @@ func (w *secretWatch) check(context.Context) {
 	var found []problem.Case
 	for lane := range sorted.Map(w.config.Lanes) {
 		if err := w.config.CheckSecretFiles(lane); err != nil {
-			p := problem.New("account.secret_file", problem.Bad,
+			p := providers.SecretFile.New(
 				"Correct the file before the old secret expires or the relay restarts.",
 				"A relay still uses the old secret of lane `%s`, since it can't use the new one: %v", lane, err)
 			found = append(found, p.In(lane))

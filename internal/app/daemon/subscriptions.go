@@ -169,7 +169,7 @@ func (s *subscriptions) look(ctx context.Context) error {
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {
 			s.log.Error("the subscription needs a person", "subscription", one.Name, "error", one.Problem,
-				"problem", "subscription.failing")
+				"problem", subscription.Failing.Code)
 		}
 	}
 	s.status.Store(&now)

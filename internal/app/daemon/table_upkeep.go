@@ -26,7 +26,7 @@ func (w *work) keepTables(counter *count.Counter) {
 	w.jobs = append(w.jobs, job.Job{
 		Name:    "tables",
 		Failure: "late tenants and refunds of followed tables aren't looked up",
-		Code:    "usage.tables",
+		Problem: follow.UpkeepFails,
 		Bills:   true,
 		Pause:   func() time.Duration { return time.Until(upkeep.dueAt) },
 		Wake:    wake,

@@ -54,9 +54,9 @@ func (w *work) comparison(spread *databases.Spread) job.Job {
 	}
 	var pause time.Duration
 	return job.Job{
-		Name:  "tenants",
-		Code:  job.OverdueCode,
-		Bills: every == tenantsEvery,
+		Name:    "tenants",
+		Problem: job.Overdue,
+		Bills:   every == tenantsEvery,
 		Failure: "not all databases can be compared, so new tenants wait with their meters of max, unique, last and " +
 			"time_weighted, and thresholds see only their own database",
 		Pause: func() time.Duration { return max(pause, time.Duration(len(spread.All))*perDatabase) },

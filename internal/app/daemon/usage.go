@@ -85,7 +85,7 @@ func (w *work) compareTables() {
 	w.jobs = append(w.jobs, job.Job{
 		Name:    "comparison",
 		Failure: failure,
-		Code:    "tables.comparison",
+		Problem: follow.ComparisonFails,
 		First:   5 * time.Second, // the upkeep measures the changes that wait, whose rows would be skipped
 		Every:   time.Minute,
 		Run:     comparer.RunIfDue,
@@ -157,7 +157,7 @@ func (u *uncounted) look(ctx context.Context) error {
 	}
 	if found && !u.found.Load() {
 		u.log.Error("raw usage isn't billed: no relay counts it", "hint", "add usage.meters to the configuration of a relay",
-			"problem", "usage.no_meters")
+			"problem", count.NoMeters.Code)
 	}
 	u.found.Store(found)
 	return nil

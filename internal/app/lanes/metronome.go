@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/machine"
 )
@@ -46,14 +47,12 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	b.Inspect = func(ctx context.Context) (found []problem.Case, _ error) {
 		issues, err := env.Inspect(ctx)
 		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
-			return []problem.Case{problem.New("account.meters_unreadable", problem.Warn,
+			return []problem.Case{providers.MetersUnreadable.New(
 				"correct metronome.token, unless it is meant for ingesting only",
 				"the billable metrics aren't checked: %v", err)}, nil
 		}
 		for _, issue := range issues {
-			p := problemOf("account."+issue.Code, issue.Finding)
-			p.Meter = issue.Event
-			found = append(found, p)
+			found = append(found, providers.Issue(issue.Code, issue.Severity == exporter.Error, issue.Event, issue.What, issue.Fix))
 		}
 		return found, err
 	}

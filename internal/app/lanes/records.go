@@ -68,9 +68,6 @@ type Running struct {
 	Mismatches func(lane string) func()
 }
 
-// WrongFormula is the code of the problem that a meter would bill windows wrongly.
-const WrongFormula = "account.meter_formula"
-
 // Webhooks returns the handler of the lanes' webhooks, and how many lanes take any.
 func Webhooks(all shards.Set, lanes []Billing, log *slog.Logger) (http.Handler, int) {
 	var hearing []reports.Lane

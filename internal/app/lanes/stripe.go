@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/combinations"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
@@ -77,13 +78,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 
 func stripeProblems(issues []account.Issue, err error) (found []problem.Case, _ error) {
 	for _, issue := range issues {
-		level := problem.Warn
-		if issue.Severity == account.Error {
-			level = problem.Bad
-		}
-		p := problem.New("account."+issue.Code, level, issue.Hint, "%s", issue.Detail)
-		p.Meter = issue.Meter
-		found = append(found, p)
+		found = append(found, providers.Issue(issue.Code, issue.Severity == account.Error, issue.Meter, issue.Detail, issue.Hint))
 	}
 	return found, err
 }

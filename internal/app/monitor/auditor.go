@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/engine/retention"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -57,7 +58,7 @@ func (a *Auditor) scans() []*audit.Scan {
 	meters.Run = func(ctx context.Context) (any, error) {
 		began := time.Now()
 		found := in.MeterProblems(ctx)
-		paceAudit(meters, slices.ContainsFunc(found, raisesAlert), time.Since(began))
+		paceAudit(meters, slices.ContainsFunc(found, problem.Case.Fails), time.Since(began))
 		return found, ctx.Err()
 	}
 	events := map[string]string{}
@@ -89,17 +90,13 @@ func paceAudit(s *audit.Scan, alerting bool, took time.Duration) {
 	}
 }
 
-// raisesAlert reports whether a result of MeterProblems does. Its other warnings may stay for good.
-func raisesAlert(p problem.Case) bool {
-	return p.Fails() || p.Code == "thresholds.overdue" || p.Code == "usage.silent" || p.Code == "payers.no_customer"
-}
-
 // Jobs returns the audits, and the removal of old rollups. They all hold lock.
 func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 	all := []job.Job{{
 		Name:    "retention/rollups",
 		Failure: "old rollups aren't removed",
-		Code:    "retention.failing",
+		Problem: retention.Failing,
+		Grace:   job.Never, // they are small
 		First:   askEvery,
 		Every:   time.Hour,
 		Lock:    lock,
@@ -111,7 +108,7 @@ func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 	for _, s := range a.scans() {
 		all = append(all, job.Job{
 			Name:    "audit/" + s.Kind,
-			Code:    job.OverdueCode,
+			Problem: job.Overdue,
 			Shared:  true,
 			Failure: "the audit of " + s.Kind + " isn't made; delivery doesn't need it",
 			First:   askEvery,

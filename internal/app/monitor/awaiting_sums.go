@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -71,7 +72,7 @@ func (in *Inspection) awaitingSums(ctx context.Context, o machine.OldItems) erro
 	grace := in.Settings.Billing(o.Lane).InvoiceGrace
 	rows := fetch.Rows(ctx, in.DB, "read the items that wait for sums", awaitingSQL, o.Lane, grace.Seconds(), in.openFrom[o.Lane], MostOpen, Most)
 	err := rows.One(&now, &since, &closes)
-	p := in.Add("old.awaiting_sums", problem.Warn,
+	p := in.Add(failover.AwaitingSums,
 		"a running relay asks the provider, and then sends them. After lost commits, or if weir has just sent other usage of their hour, "+
 			"that takes 15 minutes to two hours",
 		"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them, "+
@@ -80,11 +81,11 @@ func (in *Inspection) awaitingSums(ctx context.Context, o machine.OldItems) erro
 	switch {
 	case err != nil, since != nil && now.Sub(*since) >= SumsTake:
 		p.Fix += "; if they stay, raise reconcile.read_allowance"
+		p.Set(problem.Warning) // the lane counts as behind by now, which pages
 	case closes != nil && closes.Sub(now) < invoiceNear:
+		p.Set(problem.Page)
 		p.By = closes
 		p.Fix += ". They may miss an invoice: keep it a draft at the provider until they are sent. `weir list --state pending` shows the customers"
-	default:
-		p.Level = problem.Info
 	}
 	return err
 }

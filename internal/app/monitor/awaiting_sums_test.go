@@ -14,13 +14,13 @@ import (
 func TestWhenAWaitForSumsNeedsAPerson(t *testing.T) {
 	for name, c := range map[string]struct {
 		waited, periodEnded string // of the second customer
-		level               problem.Level
+		severity            problem.Severity
 		near                bool
 	}{
-		"in time":            {"50 minutes", "-1 day", problem.Info, false},
-		"the invoice waits":  {"50 minutes", "10 minutes", problem.Info, false},
-		"an invoice is near": {"50 minutes", "40 minutes", problem.Warn, true},
-		"overdue":            {"4 hours", "-1 day", problem.Warn, false},
+		"in time":            {"50 minutes", "-1 day", problem.Note, false},
+		"the invoice waits":  {"50 minutes", "10 minutes", problem.Note, false},
+		"an invoice is near": {"50 minutes", "40 minutes", problem.Page, true},
+		"overdue":            {"4 hours", "-1 day", problem.Warning, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := pgtest.Migrated(t)
@@ -36,7 +36,7 @@ UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums: why'
 			if err := checkOldItems(t.Context(), &in); err != nil || len(in.found) != 1 {
 				t.Fatalf("got %d problems, %v", len(in.found), err)
 			}
-			if p := in.found[0]; p.Level != c.level || (p.By != nil) != c.near {
+			if p := in.found[0]; p.Severity() != c.severity || (p.By != nil) != c.near {
 				t.Errorf("got %+v", p)
 			}
 			all, err := ReadBacklogs(t.Context(), pool, provider.Default, nil)

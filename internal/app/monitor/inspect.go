@@ -21,7 +21,9 @@ import (
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -60,8 +62,8 @@ func (in *Inspection) openItems() *machine.Store {
 func (in *Inspection) Counts() bool { return len(in.Settings.Usage.Meters) > 0 }
 
 // Add adds a problem, which the caller may complete.
-func (in *Inspection) Add(code string, l problem.Level, fix, format string, args ...any) *problem.Case {
-	p := problem.New(code, l, fix, format, args...)
+func (in *Inspection) Add(k *problem.Kind, fix, format string, args ...any) *problem.Case {
+	p := k.New(fix, format, args...)
 	in.found = append(in.found, &p)
 	return &p
 }
@@ -70,7 +72,7 @@ func (in *Inspection) Add(code string, l problem.Level, fix, format string, args
 func checkLocked(ctx context.Context, in *Inspection) error {
 	locked, err := stuckrows.LockedRows(ctx, in.DB)
 	for _, row := range locked {
-		in.Add("row.locked", problem.Bad, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
+		in.Add(deliver.RowLocked, row.By.End, "item %d can't be changed: its row is locked by %v", row.ID, row.By)
 	}
 	return err
 }
@@ -78,7 +80,7 @@ func checkLocked(ctx context.Context, in *Inspection) error {
 func checkRefused(ctx context.Context, in *Inspection) error {
 	refused, err := stuckrows.Refused(ctx, in.DB)
 	for _, text := range refused {
-		in.Add("row.refused", problem.Bad, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
+		in.Add(deliver.RowRefused, "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again", "%s", text)
 	}
 	return err
 }
@@ -92,7 +94,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 		case machine.CodeAwaitingSums:
 			err = errors.Join(err, in.awaitingSums(ctx, o))
 		case machine.CodeAlreadyCounted:
-			in.Add("old.already_counted", problem.Bad, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
+			in.Add(failover.AlreadyCounted, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
 				"this database may be a copy, or a `since` covers usage that was reported before: the provider's sums seem to "+
 					"contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
 		default:
@@ -103,7 +105,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 			if strings.Contains(o.Example, reconcile.ErrDenied.Error()) {
 				fix = "if the key may read the sums by now, run the following without --as, which decides by them; or, " + fix
 			}
-			in.Add("old.unclear", problem.Bad, fix,
+			in.Add(failover.Unclear, fix,
 				"lane %s holds %s, since the provider's sums couldn't tell whether another copy of this database or another job has billed them (at that time: %s)",
 				o.Lane, items, o.Example)
 		}
@@ -114,7 +116,7 @@ func checkOldItems(ctx context.Context, in *Inspection) error {
 func checkCombinations(ctx context.Context, in *Inspection) error {
 	waits, err := in.openItems().Unrecorded(ctx)
 	for _, text := range waits {
-		in.Add("combinations.unrecorded", problem.Bad, combinationsFix(text), "%s", text)
+		in.Add(providers.CombinationsUnrecorded, combinationsFix(text), "%s", text)
 	}
 	return err
 }
@@ -147,7 +149,7 @@ SELECT exporter, sum(cardinality(a.items))
        LATERAL (SELECT items FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
  GROUP BY 1
  ORDER BY 1`).Each([]any{&lane, &n}, func() error {
-		in.Add("unverified.unmapped", problem.Warn, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+		in.Add(reconcile.Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
 		return nil
 	})
@@ -160,7 +162,7 @@ SELECT exporter, sum(cardinality(a.items))
 func checkSlots(ctx context.Context, in *Inspection) error {
 	found, err := checkpoint.Forgotten(ctx, in.DB, in.Slot)
 	for _, s := range found {
-		in.found = append(in.found, new(deliver.SlotUnused.New(s.Fix(), "%s", ForgottenText(s))))
+		in.Add(deliver.SlotUnused, s.Fix(), "%s", ForgottenText(s))
 	}
 	return err
 }

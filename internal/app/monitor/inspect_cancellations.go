@@ -7,8 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/providers"
 )
 
 // forbiddenCancellationsSQL finds a lane's open cancellations whose latest attempt got HTTP 403. It reads the outbox only
@@ -38,7 +38,7 @@ func CheckCancellations(ctx context.Context, in *Inspection) error {
 		}
 		fix := fmt.Sprintf("give the lane's key the permission to write meter event adjustments today, "+
 			"since Stripe only cancels an event for 24 hours; weir show %d has Stripe's reply", ids[0])
-		in.Add("account.cancellation_forbidden", problem.Bad, fix,
+		in.Add(providers.CancellationForbidden, fix,
 			"Stripe refuses %s of lane %s with HTTP 403, so the usage is still billed",
 			units.Plural(len(ids), "cancellation"), lane)
 	}

@@ -16,9 +16,10 @@ import (
 	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
-// doubtTakes is how long the provider's sums may take to resolve items in doubt, as in the alert WeirUsageInDoubt.
+// doubtTakes is how long the provider's sums may take to resolve items in doubt.
 const doubtTakes = 24 * time.Hour
 
 const youngDoubtSQL = `
@@ -54,20 +55,22 @@ func (in *Inspection) itemsInDoubt(ctx context.Context, lanes purpose.Lanes) err
 			ids += ", …"
 		}
 		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
-		needsPerson := in.lacksSums(d.Lane, relays)
-		level := problem.Warn
-		if !needsPerson {
+		severity := problem.Ticket
+		if !in.lacksSums(d.Lane, relays) {
 			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
 			forecast, byRelays, failure := in.correctionForecast(ctx, d.Lane)
 			young, unread := fetch.Value[bool](ctx, in.DB, "read the age of items in doubt", youngDoubtSQL, d.First, doubtTakes.Seconds())
 			err = errors.Join(err, failure, unread)
-			if byRelays && young && in.Settings.Reconcile.Enabled {
-				level = problem.Info
+			switch {
+			case young && byRelays && in.Settings.Reconcile.Enabled:
+				severity = problem.Note
+			case young:
+				severity = problem.Warning
 			}
 			fix = cmp.Or(forecast, fix)
 		}
-		found := in.Add("doubt.items", level, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
-		found.Broken = needsPerson
+		found := in.Add(failover.InDoubt, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
+		found.Set(severity)
 	}
 	return err
 }

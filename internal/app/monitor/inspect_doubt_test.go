@@ -15,11 +15,11 @@ func TestRelaysGetADayForItemsInDoubt(t *testing.T) {
 	for _, c := range []struct {
 		age        string
 		reconciles bool
-		want       problem.Level
+		want       problem.Severity
 	}{
-		{"1 hour", true, problem.Info},
-		{"1 hour", false, problem.Warn},
-		{"25 hours", true, problem.Warn},
+		{"1 hour", true, problem.Note},
+		{"1 hour", false, problem.Warning},
+		{"25 hours", true, problem.Ticket},
 	} {
 		db.Exec(t, `SET LOCAL session_replication_role = replica;
 UPDATE weir.deliveries SET state = 'accepted', provider_ref = 'duplicate?', accepted_at = now() - interval '`+c.age+`'`)
@@ -27,7 +27,7 @@ UPDATE weir.deliveries SET state = 'accepted', provider_ref = 'duplicate?', acce
 		if err := in.itemsInDoubt(t.Context(), nil); err != nil || len(in.found) != 1 {
 			t.Fatalf("%+v: got %d problems, %v", c, len(in.found), err)
 		}
-		if in.found[0].Level != c.want {
+		if in.found[0].Severity() != c.want {
 			t.Errorf("%+v: got %+v", c, in.found[0])
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
 // lostTime is a time of which this database may lack commits.
@@ -32,10 +34,6 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
 	namesSlot := in.Settings.Replication.Enabled
 	for _, lost := range recent {
-		level := problem.Warn
-		if lost.Cause == home.Upgrade || lost.Cause == home.Rewound { // as a rule, these lose nothing
-			level = problem.Info
-		}
 		text := lost.condition() + ", items may have been sent that this database doesn't know"
 		fix := lost.advice(lanes)
 		if namesSlot && lost.mayBeFailover() { // relays see only the primary, so they can neither find that slot nor drop it
@@ -43,14 +41,18 @@ func (in *Inspection) lostTimes(ctx context.Context, lanes purpose.Lanes) error 
 			fix = in.dropFormerSlot() + " " + fix
 			namesSlot = false
 		}
-		in.Add("doubt.lost_commits", level, fix, "%s", text).Since = &lost.To
+		found := in.Add(failover.LostCommits, fix, "%s", text)
+		found.Since = &lost.To
+		if lost.Cause == home.Upgrade || lost.Cause == home.Rewound { // as a rule, these lose nothing
+			found.Set(problem.Note)
+		}
 	}
 	if err != nil || !namesSlot {
 		return err
 	}
 	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, lostcommits.LostTimeNotice.Seconds())
 	if switched != nil {
-		in.Add("slot.former_primary", problem.Info, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
+		in.Add(deliver.FormerPrimary, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
 			inUTC(*switched), in.formerSlot()).Since = switched
 	}
 	return err

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/engine/retention"
 )
 
 // SurprisingSize, in bytes, is worth a warning if it only follows from the default keep.
@@ -62,7 +62,7 @@ func checkGrowth(ctx context.Context, in *Inspection) error {
 		if purposes[flow.Lane].OnlyMessages() {
 			fix = "set " + at + ".remove to accepted, and its keep to a time such as 3d"
 		}
-		in.Add("retention.large", problem.Warn, fix+". Any keep that you set ends this warning: see docs/guide/2-ways-in.md#sizing",
+		in.Add(retention.TooLarge, fix+". Any keep that you set ends this warning: see docs/guide/2-ways-in.md#sizing",
 			"lane %s got about %s in the last %s. With as many each day, its default keep of %s takes about %s", flow.Lane,
 			units.Plural(flow.Items, "item"), units.Age(flow.Within), units.Age(c.Lanes[flow.Lane].Keep),
 			units.Bytes(int64(bytes))).Lane = flow.Lane

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
 
 // checkHomeName asks for the setting home if the database bills without it.
@@ -20,7 +20,7 @@ func checkHomeName(ctx context.Context, in *Inspection) error {
 	}
 	unnamed, err := home.BillsUnnamed(ctx, in.DB, billing)
 	if unnamed {
-		in.Add("copy.unnamed", problem.Warn, home.NameAdvice,
+		in.Add(deliver.Unnamed, home.NameAdvice,
 			"this database bills customers and has no `home`, so a relay on a snapshot of it could bill them again")
 	}
 	return err

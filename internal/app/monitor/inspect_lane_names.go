@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // addRenamedLanes asks about each lane that is gone while another one has its account. A lane's name is part of each
@@ -24,11 +24,10 @@ func (in *Inspection) addRenamedLanes(ctx context.Context, relays []home.Relay) 
 	}
 	for _, l := range all {
 		fix := fmt.Sprintf("Name the lane %s again. If %s is a second lane, or producers already name it, keep both in the settings", l.Old, l.New)
-		p := in.Add("unchecked.lane_name", problem.Warn, fix,
+		p := in.Add(reconcile.LaneRenamed, fix,
 			"lane %s has the same account as lane %s, which the settings lack, so nobody checks that the items of %[2]s get invoiced",
 			l.New, l.Old)
 		p.Lane = l.Old
-		p.Broken = true
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
 // After a failover, relays take back what the provider has beyond the database. That alone doesn't show that usage is
@@ -193,11 +194,11 @@ func checkRefunds(ctx context.Context, in *Inspection) error {
 	in.warnOfMissing(missing)
 	if len(unknown) > 0 {
 		r := unknown[0]
-		in.Add("doubt.refund", problem.Info,
+		in.Add(failover.Refunded,
 			"If the application has recorded its lost usage again, the bills are right, and there is nothing to do. Otherwise record only "+
 				"the rows that `weir explain` lacks, with their original times. `weir reconcile list --resolved` shows the hours.",
 			"after a failover, relays have lowered %s to what this database has, such as the hour %s of %s on meter %s",
-			units.Plural(len(unknown), "hour"), inUTC(time.Unix(r.Hour, 0)), r.Billed, r.Event)
+			units.Plural(len(unknown), "hour"), inUTC(time.Unix(r.Hour, 0)), r.Billed, r.Event).Set(problem.Note)
 	}
 	return nil
 }
@@ -206,13 +207,13 @@ func (in *Inspection) warnOfMissing(missing []refund) {
 	const fix = "Don't enter this amount: it isn't what was lost. " + recordLostRows +
 		" This warning ends when the rows are back, or 7 days after the failover."
 	for _, r := range missing[:min(len(missing), refundsNamed)] {
-		found := in.Add("doubt.refund", problem.Warn, fix,
+		found := in.Add(failover.Refunded, fix,
 			"usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
 			r.Lane, r.Amount, r.Billed, r.Event, inUTC(time.Unix(r.Hour, 0)))
 		found.Subject = problem.Subject{Meter: r.Event, Customer: r.Billed}
 	}
 	if more := len(missing) - refundsNamed; more > 0 {
-		in.Add("doubt.refund", problem.Warn, "`weir reconcile list --resolved` shows all corrected hours, also those whose rows are back. "+recordLostRows,
+		in.Add(failover.Refunded, "`weir reconcile list --resolved` shows all corrected hours, also those whose rows are back. "+recordLostRows,
 			"usage was probably lost in %s too", units.Plural(more, "more hour"))
 	}
 }

@@ -21,23 +21,23 @@ func checkSubscriptions(ctx context.Context, in *Inspection) error {
 	for _, s := range all {
 		switch {
 		case s.Problem != "" && s.Table == "":
-			in.Add("subscription.failing", problem.Bad, "compare the subscription's view, grants and settings with docs/relay/tables.md",
+			in.Add(subscription.Failing, "compare the subscription's view, grants and settings with docs/relay/tables.md",
 				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "" && s.Waiting == 0:
-			in.Add("subscription.failing", problem.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+			in.Add(subscription.Failing, "compare the table and its settings with docs/relay/own-outbox.md",
 				"subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "":
-			in.Add("subscription.failing", problem.Bad, "compare the table and its settings with docs/relay/own-outbox.md",
+			in.Add(subscription.Failing, "compare the table and its settings with docs/relay/own-outbox.md",
 				"subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
 		case hasBacklog(s):
-			in.Add("subscription.pending", problem.Info, "weir subscriptions shows whether their number falls",
+			in.Add(subscription.Backlogged, "weir subscriptions shows whether their number falls",
 				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
 		if s.Held > 0 {
-			found := in.Add("subscription.held", problem.Warn, "correct the rows or their mapping; weir subscriptions lists them",
+			found := in.Add(subscription.RowsHeld, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
-			found.Broken = true
 			found.Unbilled = in.mayCarryUsage(ctx, s.Name)
+			found.Set(problem.Ticket)
 			if len(s.Sample) > 0 {
 				found.Text += sanitize.Line(", such as the row " + s.Sample[0].Key + ": " + s.Sample[0].Error)
 			}

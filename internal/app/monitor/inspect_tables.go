@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 // checkTables warns of writes to attached and subscribed tables that can escape unnoticed.
@@ -19,7 +19,7 @@ func checkTables(ctx context.Context, in *Inspection) error {
 			return err
 		}
 		for _, unwatched := range all {
-			in.Add("usage.unwatched", problem.Warn, "compare the table's set-up with docs/relay/tables.md", "%s", unwatched)
+			in.Add(count.Unwatched, "compare the table's set-up with docs/relay/tables.md", "%s", unwatched)
 		}
 	}
 	return nil

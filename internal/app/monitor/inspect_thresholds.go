@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
@@ -25,13 +26,13 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 		}
 		switch _, configured := in.Settings.Usage.Meters[t.Meter]; {
 		case !configured && !t.Known:
-			in.Add("thresholds.unknown_meter", problem.Bad, "correct the meter in weir.thresholds, or add it to usage.meters",
+			in.Add(count.ThresholdMeter, "correct the meter in weir.thresholds, or add it to usage.meters",
 				"there is no meter %q, so its thresholds are never reached", t.Meter)
 		case provider.Of(t.Type).Bills():
-			in.Add("thresholds.billing_lane", problem.Bad, "set exporter in weir.thresholds to a lane of a webhook or a broker",
+			in.Add(count.ThresholdBills, "set exporter in weir.thresholds to a lane of a webhook or a broker",
 				"thresholds of %q name the lane %s, which takes only usage, so they enqueue nothing", t.Meter, t.Lane)
 		case t.Type == "":
-			in.Add("thresholds.unknown_lane", problem.Bad, "add the lane to the configuration, or correct exporter in weir.thresholds",
+			in.Add(count.ThresholdLane, "add the lane to the configuration, or correct exporter in weir.thresholds",
 				"thresholds of %q name the lane %s, which no relay has, so their items wait", t.Meter, t.Lane)
 		}
 	}
@@ -39,7 +40,7 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 	for _, u := range unjudged {
 		var found *problem.Case
 		if u.Problem != "" {
-			found = in.Add("thresholds.refused", problem.Bad, "drop or change the constraint or trigger that the error names, or give the grant; weir tries again every minute",
+			found = in.Add(count.ThresholdRefused, "drop or change the constraint or trigger that the error names, or give the grant; weir tries again every minute",
 				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
 				u.Meter, u.Tenant, u.Tenants, u.Problem)
 		} else {
@@ -47,7 +48,7 @@ func checkThresholds(ctx context.Context, in *Inspection) error {
 			if err != nil {
 				return err
 			}
-			found = in.Add("thresholds.overdue", problem.Warn, fix,
+			found = in.Add(count.ThresholdsOverdue, fix,
 				"the usage of %q hasn't been compared with its thresholds for half an hour, as for the tenant %q, %d in all",
 				u.Meter, u.Tenant, u.Tenants)
 		}

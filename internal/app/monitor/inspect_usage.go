@@ -45,6 +45,9 @@ func (in *Inspection) hasMeters(ctx context.Context, relays []home.Relay) (bool,
 	return metered, err
 }
 
+// deployTakes is how long a new relay may run beside those with the old settings.
+const deployTakes = 15 * time.Minute
+
 // storingTakes is how long a relay may need after its start to store its new meters.
 const storingTakes = time.Minute
 
@@ -84,8 +87,7 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	if !metered {
 		p, err := report.ReadProgress(ctx, in.DB)
 		if slices.ContainsFunc(p.Sources, func(s report.SourceProgress) bool { return s.Uncounted }) {
-			found := in.Add("usage.no_meters", problem.Bad, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
-			found.Unbilled = true
+			in.Add(count.NoMeters, "add usage.meters to the configuration of a relay", "there is raw usage that no relay counts, so it isn't billed")
 		}
 		if pgerr.Missing(err) { // without meters, the role need not read usage
 			return nil
@@ -107,11 +109,11 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 		if slices.ContainsFunc(questions, func(q problem.Case) bool { return q.Meter == d.Meter }) {
 			continue
 		}
-		level := problem.Warn
-		if d.Mode() || d.Shadow() {
-			level = problem.Bad
+		found := in.Add(count.MetersDiffer, d.Mend(), "%v", d)
+		deploys := func(r home.Relay) bool { return r.Owner == d.Relay && time.Since(r.StartedAt) < deployTakes }
+		if !d.Mode() && !d.Shadow() && slices.ContainsFunc(relays, deploys) {
+			found.Set(problem.Warning)
 		}
-		in.Add("meters.differ", level, d.Mend(), "%v", d)
 	}
 	p, err := report.ReadProgress(ctx, in.DB)
 	if err != nil {
@@ -127,11 +129,10 @@ func checkUsage(ctx context.Context, in *Inspection) error {
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
-			found := in.Add("usage.source", problem.Bad, "until then, it isn't billed in full: see weir usage status",
+			in.Add(count.SourceFails, "until then, it isn't billed in full: see weir usage status",
 				"%s: %s", s.Relation(), s.Problem)
-			found.Unbilled = true
 		case s.Uncounted && age > uncountedFor:
-			found := in.Add("usage.uncounted", problem.Bad, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+			found := in.Add(count.Lags, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
 			found.Since = &s.CutAt
 		}
 	}
@@ -154,8 +155,7 @@ func (in *Inspection) addDrift(ctx context.Context, p report.Progress) {
 		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them, and the queue shows the error
 	}
 	for _, drift := range p.Drift {
-		found := in.Add("usage.drift", problem.Bad, report.MendDrift, "%s", drift)
-		found.Unbilled = true
+		found := in.Add(unbilled.Drift, report.MendDrift, "%s", drift)
 		i := slices.IndexFunc(escapes, func(e unbilled.Escapes) bool {
 			return e.Source == sources[drift] && len(e.Shares) > 0 && e.Shares[0].Tenant != ""
 		})
@@ -186,7 +186,7 @@ func checkStrayCustomers(ctx context.Context, in *Inspection) error {
 	}
 	strays, err := report.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Settings.Lanes)))
 	for _, s := range strays {
-		found := in.Add("usage.unknown_lane", problem.Bad,
+		found := in.Add(count.StrayCustomers,
 			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
 			"weir.customers has rows for the lane %s, which isn't configured, so tenants such as %q have no customer in the lane %s",
 			s.Unknown, s.Tenant, s.Lane)
@@ -206,18 +206,7 @@ func checkOddUsage(ctx context.Context, in *Inspection) error {
 		if m, configured := in.Settings.Usage.Meters[w.Meter]; w.Kind == "silent" && (!configured || m.Repeat) {
 			continue
 		}
-		level := problem.Warn
-		if w.Kind == "stopped_readings" || w.Kind == "no_readings" { // the bill gets worse by the hour
-			level = problem.Bad
-		}
-		if w.Kind == "planned" {
-			level = problem.Info
-		}
-		aggregate := in.Settings.Usage.Meters[w.Meter].Aggregate
-		if w.Kind == "future" && (aggregate == "sum" || aggregate == "count") { // no item of it is in the queue
-			level = problem.Bad
-		}
-		found := in.Add("usage."+w.Kind, level, w.Fix, "%s", w.Problem)
+		found := in.Add(problem.Lookup("usage."+w.Kind), w.Fix, "%s", w.Problem)
 		found.Subject = problem.Subject{Meter: w.Meter, Tenant: w.TenantKey}
 	}
 	return err

@@ -49,8 +49,8 @@ func checkVerification(ctx context.Context, in *Inspection) error {
 		return nil
 	}
 	for _, a := range all {
-		add := func(code string, since *time.Time, fix, text string) {
-			p := in.Add(code, problem.Warn, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
+		add := func(kind *problem.Kind, since *time.Time, fix, text string) {
+			p := in.Add(kind, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
 			p.Lane = a.Lane
 			p.Since = since
 			p.Cause = a.Cause
@@ -58,12 +58,12 @@ func checkVerification(ctx context.Context, in *Inspection) error {
 		switch {
 		case in.Settings.Lanes[a.Lane] == nil:
 		case a.Invoices != nil:
-			add("unverified.invoices_behind", a.Invoices,
+			add(reconcile.InvoicesBehind, a.Invoices,
 				invoicesFix(a.Cause),
 				"a wrong bill may go unnoticed, as its invoices haven't all been compared")
 		case !in.Settings.Confirms(a.Lane):
 		case a.Sums != nil:
-			add("unverified.sums_behind", a.Sums,
+			add(reconcile.SumsBehind, a.Sums,
 				invoicesFix(a.Cause),
 				"no invoices are compared, and hourly sums don't keep up: items have waited for confirmation")
 		case a.Proofs != nil:
@@ -71,7 +71,7 @@ func checkVerification(ctx context.Context, in *Inspection) error {
 			if err != nil {
 				return err
 			}
-			add("unverified.confirmation_behind", a.Proofs,
+			add(reconcile.ConfirmationBehind, a.Proofs,
 				confirmationFix(fleet),
 				"the items of finalized invoices have waited for confirmation")
 		}

@@ -62,7 +62,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	every := cmp.Or(r.Interval, 2*time.Second)
 	job.Run(ctx, r.Logger, job.Job{
 		Name:    "recorder",
-		Code:    job.OverdueCode,
+		Problem: job.Overdue,
 		Failure: "the console's figures aren't recorded; delivery doesn't need them",
 		First:   every,
 		Every:   every,

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/unvouched"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
@@ -47,9 +48,9 @@ type Safety struct {
 	ReportsRefused []audit.ReportsRefusal `json:"reports_refused,omitempty"`
 	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
 	// that waits for it.
-	Compared    []string   `json:"compared"`
-	Unconfirmed *time.Time `json:"unconfirmed"`
-	Held        []Held     `json:"held"`
+	Compared    []string          `json:"compared"`
+	Unconfirmed *time.Time        `json:"unconfirmed"`
+	Held        []count.HeldUsage `json:"held"`
 	// Follows reports that the database follows tables, or has done so. Any role can tell that.
 	Follows bool `json:"follows_tables,omitempty"`
 	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
@@ -63,30 +64,6 @@ type Difference struct {
 	Surplus  decimal.Decimal `json:"surplus"`
 	Refusal  string          `json:"refusal,omitempty"` // why it gives no sum at all
 	Closes   time.Time       `json:"closes"`
-}
-
-// Held is a meter's usage that isn't billed until a person mends the reason.
-type Held struct {
-	Meter   string    `json:"meter"`
-	Reason  string    `json:"reason"`             // as in weir usage status
-	RowLane string    `json:"row_lane,omitempty"` // that the tenants' rows of weir.customers name instead of the meter's
-	Windows int64     `json:"windows"`
-	Rows    int64     `json:"rows"`
-	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" if it isn't known
-	Tenants int64     `json:"tenants"`
-	Tenant  string    `json:"tenant"` // the first of them
-	Since   time.Time `json:"since"`
-	Closes  time.Time `json:"closes"`
-	Partial bool      `json:"partial"` // there may be more than was counted
-
-	Shares []HeldShare `json:"shares"`
-}
-
-// HeldShare is one tenant's part of it.
-type HeldShare struct {
-	Tenant string `json:"tenant"`
-	Amount string `json:"amount"` // "" if it isn't known
-	Rows   int64  `json:"rows"`
 }
 
 // heldSQL reads the 20 meters and reasons that have waited longest.

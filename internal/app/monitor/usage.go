@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
@@ -23,7 +24,7 @@ type Counting struct {
 	// Audit is from Audited. Both are nil if there was none in 26 hours.
 	Audit   *UsageAudit
 	Audited *time.Time
-	Held    []Held
+	Held    []count.HeldUsage
 	// Open is the transaction that has been writing for longest, or nil. Since is nil if the role may not see it.
 	Open *struct {
 		PID   int

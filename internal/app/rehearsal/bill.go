@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
@@ -53,7 +54,7 @@ func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
 		return nil, err
 	}
 	for _, p := range problems {
-		if p.Code != "tables.unrecorded" || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
+		if !p.Is(follow.Unrecorded) || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
 			b.lacks("%s %s", p.Text, p.Fix)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // Job is a periodic task. It needs Run, and Every or Pause.
@@ -31,13 +31,15 @@ type Job struct {
 	Run  func(context.Context) error
 	// Failure says what doesn't happen while Run fails, as in "old rows aren't removed".
 	Failure string
-	// Code is that of the problem that the job goes on failing. It is "" if another check reports the failure.
-	Code string
+	// Problem is what it is if the job goes on failing. It is nil if another check reports the failure.
+	Problem *problem.Kind
+	// Grace is how long that is only a warning.
+	Grace time.Duration
 	// Lane is that of the problem, if the job asks the provider of a lane.
 	Lane string
-	// FoundAs is the code under which another check may report the same failure, for the log.
-	FoundAs string
-	// Bills reports that bills depend on the job, so that its problem fails weir doctor after an hour.
+	// FoundAs is the kind under which another check may report the same failure, for the log. It needs a Problem.
+	FoundAs *problem.Kind
+	// Bills reports that bills depend on the job, so that a run that lasts an hour is a problem too.
 	Bills bool
 	// Shared reports that any relay's run will do. Their failures add up, across restarts, until any of them succeeds.
 	Shared bool
@@ -156,7 +158,7 @@ func (r *Runner) run(ctx context.Context, j *running) time.Duration {
 	if ctx.Err() != nil {
 		return pause
 	}
-	if j.Code != "" {
+	if j.Problem != nil {
 		s := r.streakAfter(ctx, j, err)
 		r.change(func() { j.streak = s })
 	}
@@ -207,17 +209,20 @@ func (r *Runner) call(ctx context.Context, j *running) error {
 
 // logNews logs the first of a job's failures, and its recovery.
 func (j *running) logNews(err error) {
-	var problem []any
-	if codes := strings.TrimSpace(j.Code + " " + j.FoundAs); codes != "" {
-		problem = []any{"problem", codes}
+	var about []any
+	switch {
+	case j.FoundAs != nil:
+		about = []any{"problem", problem.Codes(j.Problem, j.FoundAs)}
+	case j.Problem != nil:
+		about = []any{"problem", j.Problem.Code}
 	}
 	switch {
 	case err != nil && j.logged.IsZero():
 		j.logged = time.Now()
-		j.log.Warn(j.Failure, slices.Concat(pgerr.Attrs(err), []any{"error", err}, problem)...)
+		j.log.Warn(j.Failure, slices.Concat(pgerr.Attrs(err), []any{"error", err}, about)...)
 	case err == nil && !j.logged.IsZero():
 		attrs := []any{"was", j.Failure, "after", time.Since(j.logged).Round(time.Second)}
-		j.log.Info("a job works again", append(attrs, problem...)...)
+		j.log.Info("a job works again", append(attrs, about...)...)
 		j.logged = time.Time{}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/problem"
 )
 
 // A failure is logged once and tried again soon. It is a problem from its second time until the job works.
@@ -24,7 +26,7 @@ func TestFailingJob(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Minute)
 		defer cancel()
-		Run(r.Adopt(ctx), r.Logger, Job{Failure: "rows stay", Code: "retention.failing", First: 5 * time.Minute, Every: time.Hour,
+		Run(r.Adopt(ctx), r.Logger, Job{Failure: "rows stay", Problem: problem.Failed, First: 5 * time.Minute, Every: time.Hour,
 			Run: func(context.Context) error {
 				minutes = append(minutes, int(time.Since(began).Minutes()))
 				problems = append(problems, len(r.Problems()))
@@ -48,7 +50,7 @@ func TestReadyAndWithin(t *testing.T) {
 		var ready atomic.Bool
 		var runs atomic.Int64
 		waits := Job{Every: time.Hour, Ready: ready.Load, Run: Infallible(func(context.Context) { runs.Add(1) })}
-		hangs := Job{Code: "hangs.always", Every: time.Second, Within: time.Minute, Run: func(ctx context.Context) error {
+		hangs := Job{Problem: problem.Failed, Every: time.Second, Within: time.Minute, Run: func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		}}

@@ -11,11 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 )
 
-// OverdueCode is the Code of a job that has no problem of its own.
-const OverdueCode = "job.overdue"
-
 const (
-	// patience is how long such a job may fail before that is a problem.
+	// patience is how long a job of the kind Overdue may fail before that is a problem.
 	patience = 10 * time.Minute
 	// harmsAfter is how long bills can do without a job: an invoice may close an hour after its period.
 	harmsAfter = time.Hour
@@ -105,20 +102,22 @@ func (r *Runner) Problems() (all []problem.Case) {
 	defer r.mu.Unlock()
 	for _, j := range r.jobs {
 		s := j.streak
-		level := problem.Warn
+		young := false
 		switch {
-		case j.Code == "":
+		case j.Problem == nil:
 			continue
 		case j.Bills && !j.began.IsZero() && time.Since(j.began) > harmsAfter:
-			level = problem.Bad
 			s = streak{Since: j.began, Error: "a run hasn't ended for an hour", Fix: "end what it waits for in pg_stat_activity"}
-		case s.Failures < 2 || j.Code == OverdueCode && s.Lasted < patience:
+		case s.Failures < 2 || j.Problem == Overdue && s.Lasted < patience:
 			continue
-		case j.Bills && s.Failures > 2 && s.Lasted >= harmsAfter:
-			level = problem.Bad
+		case j.Grace > 0:
+			young = s.Failures == 2 || s.Lasted < j.Grace
 		}
 		fix := cmp.Or(s.Fix, "if this lasts, look up the error in the logs of the relay and of Postgres") + "; the relay tries again by itself"
-		p := problem.New(j.Code, level, fix, "%s: %s", j.Failure, s.Error)
+		p := j.Problem.New(fix, "%s: %s", j.Failure, s.Error)
+		if young {
+			p.Set(problem.Warning)
+		}
 		p.Since = &s.Since
 		p.Lane = j.Lane
 		all = append(all, p)

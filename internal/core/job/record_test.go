@@ -38,10 +38,10 @@ func TestOverdueJob(t *testing.T) {
 		job  Job
 		want string // after 5, 15 and 65 minutes
 	}{
-		"fails":          {Job{Run: fails}, ",warn it: broken,warn it: broken"},
-		"bills":          {Job{Run: fails, Bills: true}, ",warn it: broken,fail it: broken"},
+		"fails":          {Job{Run: fails}, ",fail it: broken,fail it: broken"},
+		"has time":       {Job{Run: fails, Grace: time.Hour}, ",warn it: broken,fail it: broken"},
 		"hangs":          {Job{Run: hangs, Bills: true}, ",,fail it: a run hasn't ended for an hour"},
-		"fails when due": {Job{Run: rests}, ",warn it: broken,warn it: broken"},
+		"fails when due": {Job{Run: rests}, ",fail it: broken,fail it: broken"},
 		"reports itself": {Job{Run: func(ctx context.Context) error { return Reported(fails(ctx)) }, Bills: true}, ",,"},
 		"isn't ready":    {Job{Run: fails, Bills: true, Ready: func() bool { return false }}, ",,"},
 		"isn't due":      {Job{Run: func(context.Context) error { return ErrNotDue }, Bills: true}, ",,"},
@@ -51,7 +51,7 @@ func TestOverdueJob(t *testing.T) {
 			j := tt.job
 			j.Name = name
 			j.Failure = "it"
-			j.Code = OverdueCode
+			j.Problem = Overdue
 			j.Every = time.Minute
 			go Run(r.Adopt(t.Context()), slog.New(slog.DiscardHandler), j)
 			var got []string
@@ -70,7 +70,7 @@ func TestOverdueJob(t *testing.T) {
 func TestSharedJob(t *testing.T) {
 	db := pgtest.Migrated(t)
 	relay := func() (*Runner, func(result error, want string)) {
-		j := &running{Job: Job{Name: "round", Failure: "it", Code: OverdueCode, Bills: true, Shared: true}, log: slog.New(slog.DiscardHandler)}
+		j := &running{Job: Job{Name: "round", Failure: "it", Problem: Overdue, Grace: time.Hour, Shared: true}, log: slog.New(slog.DiscardHandler)}
 		r := &Runner{DB: relaytest.Pool(t, db), jobs: []*running{j}}
 		return r, func(result error, want string) {
 			t.Helper()

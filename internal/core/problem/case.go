@@ -87,6 +87,15 @@ func (p Case) Whose() string {
 	return sanitize.Line(words)
 }
 
+// MeterNames names meters, as in "meters `calls` and `tokens`".
+func MeterNames(meters []string) string {
+	if len(meters) == 1 {
+		return "meter `" + meters[0] + "`"
+	}
+	last := len(meters) - 1
+	return "meters `" + strings.Join(meters[:last], "`, `") + "` and `" + meters[last] + "`"
+}
+
 // Family returns the first part of the code.
 func (p Case) Family() string {
 	kind, _, _ := strings.Cut(p.Code, ".")

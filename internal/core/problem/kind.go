@@ -134,6 +134,9 @@ func (c Case) As(s Severity) Case {
 	return c
 }
 
+// Set gives a case that was added another severity than its kind's.
+func (c *Case) Set(s Severity) { *c = c.As(s) }
+
 // Severity returns whom the case needs.
 func (c Case) Severity() Severity {
 	switch {

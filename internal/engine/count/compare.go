@@ -143,9 +143,9 @@ func (c *Counter) tell(found []Difference, mine func(Difference) bool) {
 			level = slog.LevelError
 		}
 		c.log().Log(context.Background(), level, what, "meter", d.Meter, "relay", d.Relay, "difference", d.What, "hint", d.Mend(),
-			"problem", "meters.differ")
+			"problem", MetersDiffer.Code)
 	}
 	if len(known) > 0 && len(found) == 0 {
-		c.log().Info("all relays agree on the meters again", "problem", "meters.differ")
+		c.log().Info("all relays agree on the meters again", "problem", MetersDiffer.Code)
 	}
 }

@@ -12,11 +12,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/cadence"
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
 // Counter counts a database's usage for as long as Run runs: that of all sources.
@@ -167,9 +170,9 @@ func (c *Counter) rounds() *pass.Rounds {
 // dividing is the job that cuts wake if they meet a torn window.
 func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 	return job.Job{
-		Name:  "divide",
-		Code:  job.OverdueCode,
-		Bills: true,
+		Name:    "divide",
+		Problem: job.Overdue,
+		Bills:   true,
 		Run: func(ctx context.Context) error {
 			_, err := divide.Divider{DB: c.DB, Label: c.Label}.Run(ctx)
 			return err
@@ -261,14 +264,14 @@ func (c *Counter) note(done pass.Cut, err error, took time.Duration) {
 			c.failingSince = time.Now()
 		}
 		if c.status.Error = err.Error(); was != c.status.Error {
-			c.log().Error("usage isn't counted", "error", err, "problem", "trouble.counting usage.source usage.uncounted")
+			c.log().Error("usage isn't counted", "error", err, "problem", problem.Codes(deliver.CountingFails, SourceFails, Lags))
 		}
 		return
 	}
 	c.status.Error = ""
 	if was != "" {
 		c.log().Info("usage is counted again", "after", time.Since(c.failingSince).Round(time.Second),
-			"problem", "trouble.counting usage.source usage.uncounted")
+			"problem", problem.Codes(deliver.CountingFails, SourceFails, Lags))
 	}
 	if done.Locked != "" && done.Locked != c.locker {
 		c.log().Warn("somebody has locked windows, whose usage waits; all other usage is counted", "by", done.Locked, "hint", "end that transaction")
@@ -323,7 +326,7 @@ func (c *Counter) survey(ctx context.Context) {
 	for _, drift := range p.Drift {
 		if !slices.Contains(c.drift, drift) {
 			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", report.MendDrift,
-				"problem", "usage.drift lost.usage")
+				"problem", problem.Codes(unbilled.Drift, deliver.Unplaced))
 		}
 	}
 	c.status.Held, c.status.Open, c.status.Drift, c.status.InDoubt = held, open, len(p.Drift) > 0, p.InDoubt

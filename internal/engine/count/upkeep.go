@@ -68,7 +68,7 @@ func (c *Counter) retention(pause time.Duration) job.Job {
 	}
 	return job.Job{
 		Name:    "retention/usage",
-		Code:    job.OverdueCode,
+		Problem: job.Overdue,
 		Run:     run,
 		Failure: "old usage stays; trying again",
 		First:   job.Never,

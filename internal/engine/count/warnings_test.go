@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -37,8 +38,8 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 't', 'nightly', now() - n 
 		var got []string
 		for _, w := range warnings {
 			got = append(got, strings.TrimSpace(w.Kind+" "+w.Meter+" "+w.TenantKey))
-			if !strings.Contains(w.Problem, w.Meter) || !strings.Contains(w.Problem, w.TenantKey) || w.Fix == "" {
-				t.Errorf("want the meter, the tenant and a fix, got %+v", w)
+			if !strings.Contains(w.Problem, w.Meter) || !strings.Contains(w.Problem, w.TenantKey) || w.Fix == "" || problem.Lookup("usage."+w.Kind).Cause == "" {
+				t.Errorf("want the meter, the tenant, a fix and a declared kind, got %+v", w)
 			}
 		}
 		if got := strings.Join(got, ", "); got != want {

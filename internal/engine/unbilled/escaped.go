@@ -23,12 +23,6 @@ type Difference struct {
 	Amount        string // "" if it isn't a sum or a count, or a row has no tenant or value
 }
 
-// The reason of escaped usage.
-const (
-	DriftCode  = "usage.drift"
-	DriftWords = "Rows differ from what was counted"
-)
-
 const mostNotes = 5000
 
 const escapesSQL = `
@@ -62,7 +56,7 @@ func (e Escapes) Words() string {
 // Parts returns their usage.
 func (e Escapes) Parts() (parts []Part) {
 	add := func(meter string, share Share) {
-		parts = append(parts, Part{Meter: meter, Reason: DriftCode, Why: DriftWords, Share: share})
+		parts = append(parts, Part{Meter: meter, Reason: Drift.Code, Why: Drift.Title, Share: share})
 	}
 	for _, d := range e.Shares {
 		add(d.Meter, Share{Tenant: d.Tenant, Quantity: QuantityOf(d.Amount)})

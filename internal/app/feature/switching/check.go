@@ -50,14 +50,14 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 		return err
 	}
 	for _, p := range parted {
-		found := in.Add("cutover.edges_changed", problem.Bad, "put back the edge at that time if it was right; otherwise check the tenant's invoice, and correct it at the provider",
+		found := in.Add(cutover.EdgesChanged, "put back the edge at that time if it was right; otherwise check the tenant's invoice, and correct it at the provider",
 			"edges have changed after a cutover, so max or unique may be billed twice or in part: the reporter changes within %s, such as that of %s for %s at %s",
 			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, kit.Time(p.At))
 		found.Subject = problem.Subject{Meter: p.Meter, Tenant: p.TenantKey}
 	}
 	late, err := cutover.ReadOverdue(ctx, in.DB, overdueFor, 1)
 	for _, o := range late {
-		found := in.Add("cutover.late_usage", problem.Warn, "weir usage compare lists it, and shows whether the provider has it; if not, either report it with the old job or enqueue it, unless somebody has done so: this notice stays afterwards",
+		found := in.Add(cutover.LateUsage, "weir usage compare lists it, and shows whether the provider has it; if not, either report it with the old job or enqueue it, unless somebody has done so: this notice stays afterwards",
 			"usage from before a cutover has arrived after it, in %s, such as %s of %s for %s at %s: weir doesn't bill it, and the old job may have missed it",
 			units.Plural(int(o.Of), "window"), o.Amount, o.Meter, o.TenantKey, kit.Time(o.From))
 		found.Subject = problem.Subject{Meter: o.Meter, Tenant: o.TenantKey}
@@ -68,7 +68,7 @@ func check(ctx context.Context, in *monitor.Inspection) error {
 
 func checkSchedule(in *monitor.Inspection, s cutover.Schedule, now time.Time, watches []reconcile.Watch) {
 	if shadow, is := s.Shadow(now); is {
-		in.Add("cutover.shadow", problem.Info, "weir usage cutover shows who bills what", "%v", shadow)
+		in.Add(cutover.InShadow, "weir usage cutover shows who bills what", "%v", shadow)
 	}
 	unwatched := ""
 	for _, c := range s.Holding(now) {
@@ -81,36 +81,36 @@ func checkSchedule(in *monitor.Inspection, s cutover.Schedule, now time.Time, wa
 		}
 	}
 	if unwatched != "" {
-		in.Add("cutover.unwatched", problem.Info, "relays do that in each round of reconciliation, if that is on and the provider has sums",
+		in.Add(cutover.Unwatched, "relays do that in each round of reconciliation, if that is on and the provider has sums",
 			"no relay has compared meter %s in lane %s with what other jobs report", s.Meter, unwatched)
 	}
 }
 
 func checkWatch(in *monitor.Inspection, w reconcile.Watch) {
 	if k := w.Example; k != nil {
-		found := in.Add("cutover.two_reporters", problem.Bad, "stop that job; weir usage compare lists the hours. Take its usage back at the provider, or accept it with weir reconcile --acknowledge",
+		found := in.Add(cutover.TwoReporters, "stop that job; weir usage compare lists the hours. Take its usage back at the provider, or accept it with weir reconcile --acknowledge",
 			"another job still reports to lane %s after the cutover, so customers pay twice: in %s so far, such as %s on %s at %s",
 			w.Lane, units.Plural(int(w.Doubled), "hour"), k.Customer, k.Meter, kit.Time(k.Hour))
 		found.Subject = problem.Subject{Meter: k.Meter, Customer: k.Customer}
 	}
 	if len(w.Unlike) > 0 {
-		in.Add("cutover.databases_differ", problem.Bad, "run weir usage cutover --spread",
+		in.Add(cutover.DatabasesDiffer, "run weir usage cutover --spread",
 			"the cutovers in %s aren't those of the first database, so usage may be billed twice or not at all", strings.Join(w.Unlike, ", "))
 	}
 	switch {
 	case w.Error != "":
-		found := in.Add("cutover.failing", problem.Warn, "check the lane's key and the provider's status page; meanwhile, weir doesn't notice what other jobs report", "lane %s can't compare its meters with cutovers: %s", w.Lane, w.Error)
+		found := in.Add(cutover.WatchFails, "check the lane's key and the provider's status page; meanwhile, weir doesn't notice what other jobs report", "lane %s can't compare its meters with cutovers: %s", w.Lane, w.Error)
 		found.Lane = w.Lane
 	case w.Series > 0 && w.Age > 3*w.Interval+time.Minute:
-		in.Add("cutover.overdue", problem.Warn, "run a relay that reconciles; until then, weir doesn't notice what other jobs report",
+		in.Add(cutover.WatchOverdue, "run a relay that reconciles; until then, weir doesn't notice what other jobs report",
 			"lane %s hasn't compared its meters with cutovers for %s", w.Lane, units.Age(w.Age))
 	case w.Seen < w.Series:
-		in.Add("cutover.sampled", problem.Info, "weir usage compare looks at more; relays do with a higher reconcile.read_allowance",
+		in.Add(cutover.Sampled, "weir usage compare looks at more; relays do with a higher reconcile.read_allowance",
 			"lane %s compares a sample with what other jobs report: %d of %d pairs of customer and meter haven't had their turn", w.Lane, w.Series-w.Seen, w.Series)
 	}
 	if len(w.Differ) > 0 {
 		s := w.Differ[0]
-		found := in.Add("cutover.shadow_differs", problem.Warn, "weir usage compare lists the hours; find out which side is right before the cutover",
+		found := in.Add(cutover.ShadowDiffers, "weir usage compare lists the hours; find out which side is right before the cutover",
 			"in shadow mode, weir's count differs from the sums of lane %s for at least %s: %s on %s has %s in weir, and %s at the provider",
 			w.Lane, units.Plural(len(w.Differ), "customer"), s.Customer, s.Meter, s.Weir, s.Provider)
 		found.Subject = problem.Subject{Meter: s.Meter, Customer: s.Customer}

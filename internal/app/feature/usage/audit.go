@@ -93,9 +93,7 @@ func audit(ctx context.Context, a *kit.App) error {
 	printComparisons(w, tables, a.DB.Settings.Usage.Comparison)
 	for _, p := range faults.Problems { // no comparison can see the rows that get past the triggers
 		w.Say("NOT COMPARED: %s. weir doctor says what to do.\n", p.Text)
-		if p.Fails() {
-			drifts++
-		}
+		drifts++
 	}
 	t := w.Table("SOURCE", "METER", "ROWS", "TOTAL", "EMITTED", "IN ITEMS", "ACCEPTED", "HELD", "ROWS AND WINDOWS")
 	for _, m := range all {

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -36,7 +37,7 @@ func heldCases(ctx context.Context, db *admin.Database) (all []kit.Case, err err
 		c := kit.Case{
 			Subject: problem.Subject{Tenant: h.Tenant, Meter: h.Meter},
 			Amount:  h.Amount,
-			Why:     admin.HeldFor(h.Reason).InLane(h.RowLane).Words,
+			Why:     count.HeldFor(h.Reason).InLane(h.RowLane).Title,
 		}
 		if h.Reason == noCustomer {
 			flags := url.Values{"tenant": {h.Tenant}, "lane": {h.Lane}}

@@ -77,7 +77,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 			p.Shown = &b
 		}
 	}
-	if p.Meter != "" && p.Shown == nil && !slices.Contains(p.Meters, p.Meter) && !slices.ContainsFunc(p.Held, func(h monitor.Held) bool { return h.Meter == p.Meter }) {
+	if p.Meter != "" && p.Shown == nil && !slices.Contains(p.Meters, p.Meter) && !slices.ContainsFunc(p.Held, func(h count.HeldUsage) bool { return h.Meter == p.Meter }) {
 		return nil, web.NotFound("There is no meter %q: it isn't configured, and has no usage in this period.", p.Meter)
 	}
 	if p.TenantKey != "" {
@@ -149,7 +149,7 @@ func (p *usagePage) Headline() string {
 }
 
 // Why explains a reason for which usage is held.
-func (*usagePage) Why(reason string) admin.Reason { return admin.HeldFor(reason) }
+func (*usagePage) Why(reason string) count.Hold { return count.HeldFor(reason) }
 
 // Top returns the series that have gained most, of the page's meter if it has one.
 func (p *usagePage) Top() []monitor.Gain {

@@ -99,14 +99,13 @@ func twoWaysDesk() kit.Desk {
 
 func twoWaysCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
 	meters, err := count.MetersWithTwoWays(ctx, db)
-	why := admin.HeldFor(count.TwoWays)
 	for _, meter := range meters[:min(len(meters), kit.MostCases)] {
 		flags := func(events string) url.Values {
 			return url.Values{"why": {count.TwoWays}, "meter": {meter}, "events": {events}}
 		}
 		all = append(all, kit.Case{
 			Subject: problem.Subject{Meter: meter},
-			Why:     why.Words + ".",
+			Why:     count.HeldTwoWays.Title + ".",
 			Advice:  "If they are the same events, stop one of the two ways, and then bill them once. If they differ, bill both.",
 			Choices: []kit.Choice{
 				{Command: "bill events once", Flags: flags(sameEvents)},

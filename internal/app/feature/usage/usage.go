@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -100,9 +99,9 @@ func printProgress(w kit.Text, p report.Progress) {
 	t.PrintOr("All windows are emitted.")
 	said := map[string]bool{"": true}
 	for _, wait := range p.Waiting {
-		if reason := admin.HeldFor(wait.Held); !said[reason.Code] {
+		if reason := count.HeldFor(wait.Held); !said[reason.Code] {
 			said[reason.Code] = true
-			w.Say("%s: %s.\n  → %s", reason.Code, reason.Words, reason.Mend)
+			w.Say("%s: %s.\n  → %s", reason.Name(), reason.Title, reason.Fix)
 		}
 	}
 }

@@ -20,9 +20,7 @@ type cause struct {
 
 // reason explains a reason for which a table's usage isn't billed.
 type reason struct {
-	title       string
 	needsRepair bool // the usage can't be billed as it is
-	maybeBilled bool // the usage is only worth a warning, and doesn't count as unbilled
 	general     cause
 	causes      map[string]cause
 }
@@ -35,9 +33,9 @@ const (
 	billsSaved    = " That bills the rows, which weir has saved."
 )
 
+// reasons has the advice for each kind, by its code.
 var reasons = map[string]reason{
-	unrecorded: {
-		title:       "weir may not have seen all writes to the table",
+	Unrecorded.Code: {
 		needsRepair: true,
 		general:     cause{advice: ownerMigrates + thenMissed},
 		causes: map[string]cause{
@@ -56,7 +54,7 @@ var reasons = map[string]reason{
 			},
 			heldBack: {
 				what: "weir can't read the existing rows of DETAIL while the meter's SQL fails for a saved row",
-				advice: "Correct that row or the SQL, or dismiss the row: see the problem tables.unreadable. " +
+				advice: "Correct that row or the SQL, or dismiss the row: see the problem " + Unreadable.Code + ". " +
 					"`SELECT data FROM weir.waiting_usage WHERE reason = 'unreadable'` shows the saved rows. " + ownerMigrates,
 			},
 			"not_applied": {
@@ -65,8 +63,7 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"unreadable": {
-		title:       "The meter's SQL fails",
+	Unreadable.Code: {
 		needsRepair: true,
 		general: cause{
 			what:   "its SQL in usage.tables has failed",
@@ -83,16 +80,14 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"locked": {
-		title:       "A table that the meter's SQL reads was locked",
+	lockedRows.Code: {
 		needsRepair: true,
 		general: cause{
 			what:   "a table that its SQL reads was locked, or a write met a change by a relay",
 			advice: "Once that lock has ended, a running relay bills the saved rows.",
 		},
 	},
-	"invalid": {
-		title:       "Rows can't be billed as they are",
+	invalidRows.Code: {
 		needsRepair: true,
 		general:     cause{advice: "Have the application correct the rows, which bills them."},
 		causes: map[string]cause{
@@ -110,8 +105,7 @@ var reasons = map[string]reason{
 			"bad_dimensions": {what: "the dimensions of rows are no JSON object of up to 800 bytes"},
 		},
 	},
-	"unknown": {
-		title:       "weir can't work out the amount",
+	unknownAmount.Code: {
 		needsRepair: true,
 		general: cause{
 			what: "weir can't work out what is owed",
@@ -124,8 +118,7 @@ var reasons = map[string]reason{
 			"wider_filter": {what: "`where` and `since` have changed, and weir can't tell which older rows it has billed"},
 		},
 	},
-	"missed": {
-		title: "The table differs from what was recorded",
+	missedRows.Code: {
 		general: cause{
 			what:   "rows differ from what the triggers have recorded",
 			advice: "Bill the difference, unless it was billed in another way.",
@@ -156,23 +149,19 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"before_upgrade": {
-		title:       "Older rows differ from what was billed",
-		maybeBilled: true,
+	beforeUpgrade.Code: {
 		general: cause{
 			what:   "rows from before weir compared tables differ from what was billed for them",
 			advice: "If somebody has settled the difference by hand, dismiss it.",
 		},
 	},
-	"resized": {
-		title: "Running rows have another size",
+	resizedRows.Code: {
 		general: cause{
 			what:   "running rows have another size than the one that is billed, as after a change of their parent",
 			advice: "Billing applies the new size from when weir saw it.",
 		},
 	},
-	"loaded": {
-		title: "Rows came from a dump or a copy",
+	loadedRows.Code: {
 		general: cause{
 			what:   "rows were written the way a restore writes them, so they may be copies",
 			advice: "Dismiss copies of rows that are billed already, and bill new usage.",
@@ -189,8 +178,7 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	reinserted: {
-		title: "New rows may replace deleted ones",
+	reinsertedRows.Code: {
 		general: cause{
 			what: "new rows have the tenant and time of billed rows that were deleted",
 			advice: "Say once what that means, in the table's entry of usage.tables. `reinserted: adds` bills this amount: " +
@@ -198,8 +186,7 @@ var reasons = map[string]reason{
 				"are saved anew, recomputed or restored. " + ownerMigrates + " That settles all that has waited.",
 		},
 	},
-	"old": {
-		title:   "Old events look like a data migration",
+	oldRows.Code: {
 		general: cause{advice: "Dismiss a data migration, and bill real usage that came late."},
 		causes: map[string]cause{
 			"before_setup": {what: "new rows are dated before weir began to bill the table"},
@@ -211,8 +198,7 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"lowered": {
-		title: "Refunds look like a data migration",
+	loweredRows.Code: {
 		general: cause{
 			what: "weir has refunded old events that fell during a burst of 1,000 or more writes",
 			advice: "If the refunds are real, dismiss this, and they stand. If a data migration has lowered the rows, bill it: " +
@@ -227,8 +213,7 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"reset": {
-		title: "Counters may have been reset or corrected",
+	resetCounters.Code: {
 		general: cause{
 			what:   "counters have jumped, and the release of weir that saw it hasn't noted how",
 			advice: "Look at the row, and bill the amount only if the tenant's usage has really changed by it.",
@@ -266,8 +251,7 @@ var reasons = map[string]reason{
 			},
 		},
 	},
-	"untraced": {
-		title: "weir can't tell what changed events have cost",
+	untracedRows.Code: {
 		general: cause{
 			what:   "events have changed, and weir has no record of who was billed how much for them",
 			advice: "Billing assumes that today's settings and tenants also held then.",
@@ -285,16 +269,14 @@ var reasons = map[string]reason{
 			"earlier_settings": {what: "events were changed that earlier settings have billed, at a cost that weir can't tell"},
 		},
 	},
-	stopped: {
-		title:       "New rows have no quantity",
+	stoppedRows.Code: {
 		needsRepair: true,
 		general: cause{
 			what:   "new rows have no quantity",
 			advice: "Correct the meter's `value` in usage.tables, and a relay offers the rows for billing.",
 		},
 	},
-	"level": {
-		title: "A recorded level was changed",
+	changedLevel.Code: {
 		general: cause{
 			what:   "the value of a recorded level was changed",
 			advice: "Billing makes the new value the level from the change on. If only history was corrected, dismiss it.",
@@ -304,17 +286,16 @@ var reasons = map[string]reason{
 
 // overdue explains the reasons that a relay deals with.
 var overdue = reason{
-	title: "Changes wait for a relay",
 	general: cause{
 		what:   "no relay has dealt with it for 90 minutes",
 		advice: "See that a relay runs, and first settle the table's other usage, for which these changes may wait.",
 	},
 }
 
-func (b Backlog) code() string { return "tables." + b.Reason }
+func (b Backlog) kind() *problem.Kind { return problem.Lookup("tables." + b.Reason) }
 
 func (b Backlog) reason() reason {
-	if r, known := reasons[b.Reason]; known {
+	if r, known := reasons[b.kind().Code]; known {
 		return r
 	}
 	return overdue
@@ -420,15 +401,9 @@ func (b Backlog) Problem() problem.Case {
 		}
 		fixes = append(fixes, part.fix())
 	}
-	p := problem.New(b.code(), problem.Bad, strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
+	p := b.kind().New(strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
 	p.Subject = problem.Subject{Meter: usage[0].Meter, Tenant: usage[0].Shares[0].Tenant}
 	p.Amount = usage[0].Quantity.Net()
-	if b.reason().maybeBilled {
-		p.Level = problem.Warn
-		p.Broken = false
-	} else {
-		p.Unbilled = true
-	}
 	for _, w := range b.Waiting {
 		if w.Since != nil && (p.Since == nil || w.Since.Before(*p.Since)) {
 			p.Since = w.Since
@@ -442,8 +417,10 @@ func (b Backlog) Problem() problem.Case {
 func (b Backlog) freeProblem() problem.Case {
 	const format = "%s. These rows are all of tenants who don't pay, so nothing is owed."
 	if b.AwaitsRepair() {
-		return problem.New(b.code(), problem.Bad, b.Advice(), format, b.Why())
+		p := b.kind().New(b.Advice(), format, b.Why())
+		p.Unbilled = false
+		return p.As(b.kind().Severity)
 	}
 	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
-	return problem.New(b.code(), problem.Info, "No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why())
+	return b.kind().New("No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why()).As(problem.Note)
 }

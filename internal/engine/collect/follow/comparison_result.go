@@ -242,18 +242,17 @@ func (c Comparison) findings() (all []problem.Case) {
 	value := fmt.Sprintf("usage.tables.%s.meters.%s.value", c.Source, c.Meter)
 	if c.Result != nil && c.Result.Unpriced != nil {
 		rows := c.Result.Unpriced
-		p := problem.New("tables.unpriced", problem.Bad,
+		p := unpriced.New(
 			"add the missing price, and `weir usage audit --compare` or a relay offers the rows for billing; "+
 				"if they are free, give them a price of 0",
 			"the lookup in %s finds nothing for %s of %s, so that usage isn't billed. The first is `%s` of tenant `%s`",
 			value, units.Plural(rows.Rows, "row"), c.Table, rows.Key, rows.Tenant)
-		p.Unbilled = true
 		p.Since = &rows.Since
 		all = append(all, p)
 	}
 	if c.Result != nil && c.Result.Stopped != nil {
 		rows := c.Result.Stopped
-		p := problem.New("tables.stopped", problem.Warn,
+		p := stoppedRows.New(
 			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`; "+
 				"a relay then offers the rows within usage.keep for billing. If the rows are meant to have none, run "+
 				"`weir usage settle --table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. "+
@@ -264,13 +263,13 @@ func (c Comparison) findings() (all []problem.Case) {
 		all = append(all, p)
 	}
 	if c.ChangingRow != "" {
-		all = append(all, problem.New("tables.changing", problem.Warn,
+		all = append(all, changing.New(
 			"if the rows are counters, say so in usage.tables."+c.Source+".rows; to bill them as events, give the meter a since",
 			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
 			c.Table, c.ChangingRow, c.Meter))
 	}
 	if c.TakenBack != "" {
-		all = append(all, problem.New("tables.taken_back", problem.Info,
+		all = append(all, takenBack.New(
 			"`weir usage repeats` lists them, and `weir usage rebill` undoes this",
 			"billed rows of %s were inserted again, as when they are moved or restored, so weir has taken back %s of `%s` in the last week",
 			c.Table, c.TakenBack, c.Meter))
@@ -301,6 +300,6 @@ func (c Comparison) shortfalls() []problem.Case {
 	default:
 		return nil
 	}
-	return []problem.Case{problem.New("tables.uncompared", problem.Warn, fix,
+	return []problem.Case{uncompared.New(fix,
 		"%s isn't fully compared with what it was billed for `%s`: %s", c.Table, c.Meter, why)}
 }

@@ -46,20 +46,18 @@ func (all *Faults) add(f fault) {
 	switch f.Kind {
 	case "privileges":
 		fix := "if that role doesn't own the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
-		all.Problems = append(all.Problems, problem.New("tables.privileges", problem.Bad, fix,
+		all.Problems = append(all.Problems, lacksPrivileges.New(fix,
 			"%s run as %s, who lacks privileges, so usage stays unbilled or writes fail", triggers, f.Role))
 	case "misread":
-		all.Problems = append(all.Problems, problem.New("tables.misread", problem.Bad, "rewrite that SQL in usage.tables, and "+MigrateUp,
+		all.Problems = append(all.Problems, misread.New("rewrite that SQL in usage.tables, and "+MigrateUp,
 			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))
 	case "altered":
-		all.Problems = append(all.Problems, problem.New("tables.misread", problem.Bad, MigrateUp,
+		all.Problems = append(all.Problems, misread.New(MigrateUp,
 			"%s don't know today's type or expression of %s, so bills may be wrong", triggers, f.Detail))
 	case "inherited", "partition", "not_a_table", "replicated":
 		all.Problems = append(all.Problems, unseenWrites(f))
-	case "new_schema":
-		all.Problems = append(all.Problems, unfollowed(f, problem.Bad))
-	case "namesake":
-		all.Problems = append(all.Problems, unfollowed(f, problem.Warn))
+	case "new_schema", "namesake":
+		all.Problems = append(all.Problems, unfollowed(f))
 	case "owner":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
@@ -107,13 +105,13 @@ func unseenWrites(f fault) problem.Case {
 		why = "these are views, foreign or distributed tables: " + f.Detail
 		fix = "keep the billed rows in ordinary tables, or have the application insert their usage into weir.usage"
 	}
-	return problem.New("tables.unseen", problem.Bad, fix,
+	return unseen.New(fix,
 		"the triggers of the table %s don't see all writes, so usage may be unbilled, since %s", f.Source, why)
 }
 
 // unfollowed explains a row of weir.unfollowed_namesakes.
-func unfollowed(f fault, level problem.Level) problem.Case {
-	return problem.New("tables.unfollowed", level,
+func unfollowed(f fault) problem.Case {
+	return notFollowed.New(
 		"if a table holds copies or moved rows, or isn't meant to be billed, put `weir: not billed` into its comment, or "+
 			"into its schema's: an entry would bill such rows twice. Only if its rows were never billed, add an entry to "+
 			"usage.tables, with a `since` for them, and run `weir migrate up`. If that lists them as unbilled, "+

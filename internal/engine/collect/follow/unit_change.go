@@ -108,7 +108,7 @@ func (c Comparison) StaysBilled() (p problem.Case, found bool) {
 	}
 	e := c.Result.EarlierBills
 	fix := "that is right for a new price; if the earlier settings were wrong, refund or bill the difference: " + howToCorrect
-	p = problem.New("tables.earlier_settings", problem.Info, fix,
+	p = earlierSettings.New(fix,
 		"%s of `%s` stay billed for %s of %s from %s to %s, for which today's settings give %s",
 		units.Thousands(e.Billed.String()), c.Meter, units.Plural(e.Rows, "row"), c.Table,
 		e.From.UTC().Format(time.RFC3339), e.To.Add(time.Second).UTC().Format(time.RFC3339),
@@ -159,7 +159,7 @@ func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all 
 		if p, found := table.StaysBilled(); found {
 			all = append(all, p)
 		} else if !table.Compared() {
-			all = append(all, problem.New("tables.earlier_settings", problem.Info,
+			all = append(all, earlierSettings.New(
 				"if those were wrong, `weir usage audit --compare` says by how much; to refund it, "+howToCorrect,
 				"what the earlier settings have billed of `%s` for rows of %s stays billed", table.Meter, table.Table))
 		}

@@ -6,16 +6,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // onlyFault checks that a relay finds one fault, and that its text has want.
-func (a *app) onlyFault(code string, level problem.Level, want string) {
+func (a *app) onlyFault(code string, want string) {
 	a.Helper()
 	faults, err := ReadFaults(a.Context(), a.relay)
 	a.must(err)
-	if p := faults.Problems; len(p) != 1 || p[0].Code != code || p[0].Level != level || !strings.HasSuffix(p[0].Text, want) {
+	if p := faults.Problems; len(p) != 1 || p[0].Code != code || !p[0].Fails() || !strings.HasSuffix(p[0].Text, want) {
 		a.Fatalf("got %+v, want %s about %s", p, code, want)
 	}
 }
@@ -24,7 +23,7 @@ func TestChildByInheritance(t *testing.T) {
 	a := newApp(t, plain)
 	a.follow(events)
 	a.exec(`CREATE TABLE jobs_2027 () INHERITS (jobs); INSERT INTO jobs_2027 VALUES (1, 5000)`)
-	a.onlyFault("tables.unseen", problem.Bad, "public.jobs_2027")
+	a.onlyFault("tables.unseen", "public.jobs_2027")
 	a.exec(`ALTER TABLE jobs_2027 NO INHERIT jobs; WITH moved AS (DELETE FROM jobs_2027 RETURNING *) INSERT INTO jobs TABLE moved`)
 	a.hasFaults()
 	a.bills("a 5000")
@@ -55,7 +54,7 @@ func TestTableBecomesAPartition(t *testing.T) {
 	a.follow(events)
 	a.exec(`CREATE TABLE all_jobs ` + columns + ` PARTITION BY RANGE (id); ALTER TABLE all_jobs ATTACH PARTITION jobs DEFAULT;
 		INSERT INTO all_jobs VALUES (1, 100)`)
-	a.onlyFault("tables.unseen", problem.Bad, "public.all_jobs")
+	a.onlyFault("tables.unseen", "public.all_jobs")
 	a.must(a.comparer().All(t.Context()))
 	a.waits("unrecorded/triggers_missing [] unknown") // and no offer
 	a.follow(`table: public.all_jobs, ` + events)
@@ -71,7 +70,7 @@ func TestNewTenantsSchema(t *testing.T) {
 	a.hasFaults() // neither it nor the template in public has rows
 
 	a.exec(`INSERT INTO "New Co".jobs VALUES (1, 300)`)
-	a.onlyFault("tables.unfollowed", problem.Bad, `"New Co".jobs`)
+	a.onlyFault("tables.unfollowed", `"New Co".jobs`)
 
 	t.Log("a migration of that tenant delays no check")
 	migration := a.connect()
@@ -102,7 +101,7 @@ func TestNamesakesThatNeedNoEntry(t *testing.T) {
 		CREATE TEMP TABLE jobs (LIKE jobs);
 		INSERT INTO archive.jobs VALUES (1); INSERT INTO queue.jobs VALUES (1); INSERT INTO demo.jobs VALUES (1);
 		INSERT INTO pg_temp.jobs VALUES (1)`)
-	a.onlyFault("tables.unfollowed", problem.Warn, ": demo.jobs")
+	a.onlyFault("tables.unfollowed", ": demo.jobs")
 	a.exec(`COMMENT ON SCHEMA demo IS 'For sales. weir: not billed'`)
 	a.hasFaults()
 }
@@ -115,7 +114,7 @@ func TestTenantsAndArchivesAreToldApart(t *testing.T) {
 
 	a.exec(`CREATE SCHEMA history; CREATE TABLE history.jobs ` + columns + `; INSERT INTO history.jobs VALUES (1, 11);
 		CREATE SCHEMA cold; CREATE TABLE cold.jobs AS TABLE acme.jobs`)
-	a.onlyFault("tables.unfollowed", problem.Warn, ": cold.jobs, history.jobs")
+	a.onlyFault("tables.unfollowed", ": cold.jobs, history.jobs")
 }
 
 // The manual's SQL runs as written. It also replaces the entry of a tenant while others are still followed.

@@ -212,7 +212,7 @@ func (b Backlog) Parts() (parts []unbilled.Part) {
 		if w.Reason == "unknown" && w.Tenant == "" { // a note about the whole table
 			share.Rows = 0
 		}
-		parts = append(parts, unbilled.Part{Meter: w.Meter, Reason: b.code(), Why: b.reason().title, Share: share})
+		parts = append(parts, unbilled.Part{Meter: w.Meter, Reason: b.kind().Code, Why: b.kind().Title, Share: share})
 	}
 	return parts
 }

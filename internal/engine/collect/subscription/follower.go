@@ -138,13 +138,13 @@ func (f *Follower) note(done Result, err error) {
 	case err != nil && (!failed || err.Error() != f.failure):
 		f.failure = err.Error()
 		f.log.Error("the subscription's rows wait", "error", pgerr.Text(err), "hint", "run weir doctor",
-			"problem", "subscription.failing")
+			"problem", Failing.Code)
 	case err == nil && failed:
-		f.log.Info("the subscription's rows become items again", "problem", "subscription.failing")
+		f.log.Info("the subscription's rows become items again", "problem", Failing.Code)
 	}
 	if len(done.Held) > 0 {
 		f.log.Warn("rows can't become items, and are held; all others go on", "rows", len(done.Held), "row", done.Held[0].Key,
 			"error", done.Held[0].Error, "hint", "correct the rows or their mapping; weir subscriptions lists them",
-			"problem", "subscription.held")
+			"problem", RowsHeld.Code)
 	}
 }

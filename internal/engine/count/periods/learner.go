@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/turn"
 )
 
@@ -263,12 +264,12 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	switch {
 	case err == nil:
 		if was.Denied != "" || was.Error != "" {
-			r.Logger.Info("billing periods are learnt again", "problem", "periods.denied periods.failing")
+			r.Logger.Info("billing periods are learnt again", "problem", problem.Codes(Denied, Failing))
 		}
 		return r.Interval
 	case errors.Is(err, ErrDenied):
 		if s.Denied = err.Error(); was.Denied == "" {
-			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied, "problem", "periods.denied")
+			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied, "problem", Denied.Code)
 		}
 		return deniedFor * r.Interval
 	}
@@ -276,7 +277,7 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	s.Failing = cmp.Or(was.Failing, r.now)
 	if was.Error == "" {
 		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err,
-			"problem", "periods.failing")
+			"problem", Failing.Code)
 	}
 	longest := r.Interval
 	if !errors.Is(err, errSpent) { // so that the problem ends soon after its cause

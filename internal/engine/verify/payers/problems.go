@@ -15,6 +15,35 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+var ofInvoices = problem.Topic{Check: "bills", Command: "weir invoices late", Button: "See the lines", Path: "/queue"}
+
+// The problems of who pays.
+var (
+	ViewFails = problem.Declare(problem.Kind{Code: "payers.view", Severity: problem.Ticket,
+		Title: "The customers can't be read", Cause: "usage.customers_query or usage.customers_from fails."})
+	badRow = problem.Declare(problem.Kind{Code: "payers.row", Severity: problem.Ticket,
+		Title: "A tenant's customer is unclear",
+		Cause: "The tenant has several rows among the customers, or an invalid one."})
+	unknownMeter = problem.Declare(problem.Kind{Code: "payers.unknown_meter", Severity: problem.Ticket,
+		Title: "A tenant pays for an unknown meter", Cause: "A name in its column `meters` is misspelt."})
+	unnamed = problem.Declare(problem.Kind{Code: "payers.unnamed", Severity: problem.Ticket, Money: true,
+		Title: "A subscriber has no tenant", Cause: "The application hasn't stored the customer of a subscription."})
+	NoCustomer = problem.Declare(problem.Kind{Code: "payers.no_customer", Severity: problem.Ticket,
+		Title: "A paying tenant has no customer", Cause: "It has had paying = true and no customer for a day."})
+	NotPaying = problem.Declare(problem.Kind{Code: "payers.not_paying", Severity: problem.Ticket, Money: true,
+		Title: "A subscriber's tenants are all marked as free",
+		Cause: "They have paying = false, while a subscription charges for their usage."})
+	noPrice = problem.Declare(problem.Kind{Code: "payers.no_price", Severity: problem.Ticket, Money: true,
+		Title: "The subscription has no price for it",
+		Cause: "A customer uses a meter for which the plan doesn't charge."})
+	noSubscription = problem.Declare(problem.Kind{Code: "payers.no_subscription", Severity: problem.Ticket, Money: true,
+		Title: "The customer has no subscription",
+		Cause: "A customer has usage before, after or without a subscription."})
+	FreeOrOwed = ofInvoices.Declare(problem.Kind{Code: "invoice.free_or_owed", Severity: problem.Ticket, Money: true,
+		Title: "No invoice will bill some usage",
+		Cause: "It lacks a subscription or a price, and usage.unbilled.free doesn't call it free."})
+)
+
 // Problems returns what keeps the view from being copied.
 func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, error) {
 	var found outcome
@@ -33,15 +62,25 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, 
 		if found.Grant != "" {
 			fix = "run `" + found.Grant + "` and `weir migrate roles`"
 		}
-		return []problem.Case{problem.New("payers.view", problem.Bad, fix,
+		return []problem.Case{ViewFails.New(fix,
 			"%s can't be read, so weir learns of no sign-up or cancellation: %s", view, found.Error)}, nil
 	case found.Unusable != "":
-		p := problem.New("payers.row", problem.Bad, "give the tenant one row, with a customer of at most 100 characters",
+		p := badRow.New("give the tenant one row, with a customer of at most 100 characters",
 			"%s has conflicting or invalid rows for tenant %q, which weir ignores", view, found.Unusable)
 		p.Tenant = found.Unusable
 		return []problem.Case{p}, nil
 	}
 	return nil, nil
+}
+
+// ViewFix returns what to do if one of the cases says that the customers can't be read, and otherwise "".
+func ViewFix(cases []problem.Case) string {
+	for _, c := range cases {
+		if c.Is(ViewFails) {
+			return c.Fix
+		}
+	}
+	return ""
 }
 
 const unknownMetersSQL = `
@@ -58,7 +97,7 @@ func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]p
 	found, err := fetch.Structs[problem.Subject](ctx, db, "read weir.customers", unknownMetersSQL, configured)
 	var all []problem.Case
 	for _, s := range found {
-		p := problem.New("payers.unknown_meter", problem.Bad, "use the names of usage.meters in the column meters",
+		p := unknownMeter.New("use the names of usage.meters in the column meters",
 			"tenant %q pays for the meter %q, which doesn't exist; meters that its row doesn't list are free",
 			s.Tenant, s.Meter)
 		p.Subject = s
@@ -95,7 +134,6 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]problem.C
 		p := unnamedProblem(u, strings.Join(names, " alias "), s.Now)
 		p.Subject = problem.Subject{Lane: s.Lane, Meter: u.Meter, Customer: u.Customer}
 		p.Since = &u.Since
-		p.Unbilled = true
 		all = append(all, p)
 	}
 	return all, nil
@@ -103,13 +141,13 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]problem.C
 
 func unnamedProblem(u periods.Unnamed, customer string, now time.Time) problem.Case {
 	if u.Ended == nil {
-		return problem.New("payers.unnamed", problem.Bad,
+		return unnamed.New(
 			"give its tenant this customer, and weir bills the usage since the subscription began; "+
 				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
 			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
 			customer, u.Meter, units.Age(now.Sub(u.Since)))
 	}
-	return problem.New("payers.unnamed", problem.Bad,
+	return unnamed.New(
 		"look the customer up at the provider, and give its tenant this customer again: the usage during the subscription "+
 			"is then owed, as late usage if its invoice is finalized; if nothing is owed, insert the customer into "+
 			"weir.customers with any tenant_key",

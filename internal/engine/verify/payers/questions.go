@@ -31,10 +31,13 @@ func Unpriced(ctx context.Context, db machine.DB, lane string) (all []problem.Ca
 // Question returns the problem of some such usage. Its subject has no customer if it is that of many, and a tenant only
 // if the usage wasn't sent.
 func Question(of problem.Subject, amount decimal.Decimal, answer string) problem.Case {
-	p := problem.Case{Code: "payers.no_price", Level: problem.Warn, Unbilled: true, Subject: of, Answer: answer}
+	kind := noPrice
 	if name, _ := freeusage.Split(answer); name == freeusage.NoSubscription {
-		p.Code = "payers.no_subscription"
+		kind = noSubscription
 	}
+	p := kind.New("", "")
+	p.Subject = of
+	p.Answer = answer
 	p.Amount = amount.String()
 	questions := []problem.Case{p}
 	p.Text = questionText(questions)
@@ -51,7 +54,7 @@ func JoinQuestions(problems []problem.Case, given freeusage.Answers) []problem.C
 	}
 	questions := slices.DeleteFunc(slices.Clone(problems), func(p problem.Case) bool { return !isQuestion(p) })
 	joined := problems[first]
-	joined.Code = "invoice.free_or_owed"
+	joined.Code = FreeOrOwed.Code
 	joined.Answer = ""
 	joined.Text = questionText(questions)
 	joined.Fix = questionFix(questions, given)

@@ -38,7 +38,7 @@ func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]prob
 	found, err := fetch.Structs[longest](ctx, db, "read who pays", withoutCustomerSQL, lanes)
 	var all []problem.Case
 	for _, l := range found {
-		p := problem.New("payers.no_customer", problem.Warn,
+		p := NoCustomer.New(
 			"give the tenant its customer, and weir bills the usage since the subscription began; "+
 				"if it is meant to be free, set paying to false",
 			"tenant %q has had paying = true and no customer for %s, so its usage isn't billed",

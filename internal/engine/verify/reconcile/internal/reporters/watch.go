@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/engine/count/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
@@ -207,7 +208,7 @@ func watchSeries(ctx context.Context, r *lane.Run, h *cutoverSeries, w *Watch) e
 		return nil
 	}
 	r.Config.Logger.Error("reconcile: another job still reports after the cutover", "customer", s.Customer, "meter", s.Meter,
-		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare", "problem", "cutover.two_reporters")
+		"hours", len(s.Doubled), "hint", "stop that job, and run weir usage compare", "problem", cutover.TwoReporters.Code)
 	known := map[lane.Key]bool{}
 	err = compare.EachDrift(ctx, r.Shards[:1], compare.Scope{Meter: h.Meter, Customer: h.Customer}, func(d compare.Drift) { known[d.Key] = true })
 	for _, d := range s.Doubled {
