@@ -42,7 +42,7 @@ SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
 RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication ./internal/providers/... \
              $(addprefix ./internal/engine/,collect/bulk collect/ingest collect/subscription count/... deliver/... verify/payers verify/reconcile/...) \
-             $(addprefix ./internal/app/,config console daemon doctor explain monitor otlp web) \
+             $(addprefix ./internal/app/,config console daemon doctor explain monitor otlp queue web) \
              $(addprefix ./internal/base/,connect dial redact transmit walend) \
              $(addprefix ./internal/core/,fanout handover job ledger turn))
 # Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 )
 
 // passOverAwaitingSums leaves the items that wait for the provider's sums out of the lane's backlog, as long as that wait
@@ -12,7 +12,7 @@ import (
 func (l *Lane) passOverAwaitingSums(now time.Time) {
 	cannotRead := func(r LaneRelay) bool { return !r.Silent && deref(r.Report).OldItems != "" }
 	switch {
-	case !l.AwaitsSums || l.Since == nil || now.Sub(*l.Since) >= monitor.SumsTake:
+	case !l.AwaitsSums || l.Since == nil || now.Sub(*l.Since) >= failover.SumsTake:
 	case !l.progress().alive || l.PausedBy != nil || slices.ContainsFunc(l.Relays, cannotRead):
 	default:
 		l.judgeByNext()

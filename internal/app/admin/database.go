@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/home"
@@ -23,8 +22,6 @@ type Database struct {
 	// All holds every database that bills to the same accounts, in the order of the settings. This one is among them, with the
 	// same pool; without a list, it is the only one. The others connect when they are first used.
 	All shards.Set
-	// Checks are those of the features, for weir status and weir doctor.
-	Checks []monitor.Check
 
 	cache      unbilledCache
 	knownTypes atomic.Pointer[knownTypes]

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/count/balance"
 )
 
 // ExportBalances writes the meters' balances over a period as CSV.
-func ExportBalances(w io.Writer, from, to time.Time, meters []monitor.Meter) error {
+func ExportBalances(w io.Writer, from, to time.Time, meters []balance.Meter) error {
 	const header = "meter,aggregate,from,to,rows,a_rows,without_window,b_windows,open,held,unbilled,corrected,c_items," +
 		"sending,not_compared,need_a_person,abandoned,removed,differ,acknowledged,d_provider"
-	return export(w, "csv", meters, header, func(m monitor.Meter) []any {
+	return export(w, "csv", meters, header, func(m balance.Meter) []any {
 		b := m.Balance
 		sums := []any{b.A, b.Strays, b.B, b.Open, b.Held, b.Unbilled, b.Corrected, b.C,
 			b.Sending, b.Uncompared, b.Waiting, b.Abandoned, b.Removed(), b.Differs, b.Acknowledged, b.D}

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/closing"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/machine"
@@ -34,7 +34,7 @@ const (
 
 // remedyFor says what becomes of usage that has missed its invoice, and whether a later one may bill it. The commands can
 // be repeated.
-func remedyFor(usage []monitor.Used, closings []monitor.Closing, now time.Time) (remedy string, carries bool) {
+func remedyFor(usage []closing.Used, closings []closing.Closing, now time.Time) (remedy string, carries bool) {
 	writtenOff := true
 	for _, c := range closings {
 		if c.Finalized || !c.At.After(now) {
@@ -68,29 +68,29 @@ func (d *draft) inTime(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(closings, func(c monitor.Closing) bool { return c.Unsubscribed }); i >= 0 {
+	if i := slices.IndexFunc(closings, func(c closing.Closing) bool { return c.Unsubscribed }); i >= 0 {
 		ended := closings[i].Ended.UTC().Format(time.RFC3339)
-		if !slices.ContainsFunc(closings, func(c monitor.Closing) bool { return !c.Unsubscribed }) {
+		if !slices.ContainsFunc(closings, func(c closing.Closing) bool { return !c.Unsubscribed }) {
 			d.Late = AllUnsubscribed
 			d.warn(question, fmt.Sprintf("No. The subscription had ended by %s, and weir knows of no later one.", ended))
 			return nil
 		}
-		if !slices.ContainsFunc(closings, func(c monitor.Closing) bool { return c.Finalized }) { // else there is more to do
+		if !slices.ContainsFunc(closings, func(c closing.Closing) bool { return c.Finalized }) { // else there is more to do
 			d.Late = SomeUnsubscribed
 			d.warn(question, fmt.Sprintf("Not for all. The subscription of %s had ended by %s, before its part.", usage[i].Customer, ended))
 			return nil
 		}
 	}
-	finalized := func(c monitor.Closing) bool { return c.Finalized }
-	isOpen := func(c monitor.Closing) bool { return !c.Finalized }
-	first := slices.MinFunc(closings, func(a, b monitor.Closing) int { return a.At.Compare(b.At) })
+	finalized := func(c closing.Closing) bool { return c.Finalized }
+	isOpen := func(c closing.Closing) bool { return !c.Finalized }
+	first := slices.MinFunc(closings, func(a, b closing.Closing) int { return a.At.Compare(b.At) })
 	if i := slices.IndexFunc(closings, finalized); i >= 0 {
 		first = closings[i]
 	}
 	at := first.At.UTC().Format(time.RFC3339)
 	remedy, carries := remedyFor(usage, closings, d.sends.now)
 	const guess = "weir doesn't know the billing period. If that is a month,"
-	cut := slices.IndexFunc(closings, func(c monitor.Closing) bool { return !c.Cut.IsZero() })
+	cut := slices.IndexFunc(closings, func(c closing.Closing) bool { return !c.Cut.IsZero() })
 	switch left := first.At.Sub(d.sends.now); {
 	case !slices.ContainsFunc(closings, isOpen):
 		d.Late = AllLate
@@ -111,7 +111,7 @@ func (d *draft) inTime(ctx context.Context) error {
 		d.Late = MaybeUnsubscribed
 		d.warn(question, fmt.Sprintf("Unknown: the period of %s ended early, at %s, and weir knows of no later one.",
 			usage[cut].Customer, closings[cut].Cut.UTC().Format(time.RFC3339)))
-	case slices.ContainsFunc(closings, func(c monitor.Closing) bool { return !c.Known }):
+	case slices.ContainsFunc(closings, func(c closing.Closing) bool { return !c.Known }):
 		answer := fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
 		d.Checks = append(d.Checks, Answer{Question: question, Answer: answer})
 	default:
@@ -125,7 +125,7 @@ func (d *draft) inTime(ctx context.Context) error {
 func (d *draft) addUsage(r *machine.Record, u Usage) {
 	if d.db.Settings.Promises(r.Exporter).Bills() && !u.At.IsZero() {
 		meter := cmp.Or(d.db.Settings.Features(r.Exporter)[u.Meter], u.Meter)
-		d.sends.usage.add(monitor.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At})
+		d.sends.usage.add(closing.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At})
 		d.sends.now = r.Now
 	}
 }
@@ -175,15 +175,15 @@ func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
 
 // closings returns when the invoice closes for each usage. Of several databases, only the first has invoice lines, and
 // each has the edges of its own tenants.
-func (d *draft) closings(ctx context.Context, usage []monitor.Used) ([]monitor.Closing, error) {
-	own, err := monitor.ReadClosings(ctx, d.db, d.provider(), usage)
+func (d *draft) closings(ctx context.Context, usage []closing.Used) ([]closing.Closing, error) {
+	own, err := closing.Read(ctx, d.db, d.provider(), usage)
 	if err != nil || d.db.Settings.First() {
 		return own, err
 	}
 	asking, cancel := context.WithTimeout(ctx, quick)
 	defer cancel()
 	// While the first database is down, items must still be settled in the others.
-	invoiced, _ := monitor.ReadClosings(asking, d.db.First(), d.provider(), usage)
+	invoiced, _ := closing.Read(asking, d.db.First(), d.provider(), usage)
 	for i, c := range invoiced {
 		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
 			own[i] = c
@@ -193,18 +193,18 @@ func (d *draft) closings(ctx context.Context, usage []monitor.Used) ([]monitor.C
 }
 
 // onlyCustomer returns the flag that selects the customer of all the usage, or "" if there are several.
-func onlyCustomer(usage []monitor.Used) string {
+func onlyCustomer(usage []closing.Used) string {
 	customer := usage[0].Customer
-	if customer == "" || slices.ContainsFunc(usage, func(u monitor.Used) bool { return u.Customer != customer }) {
+	if customer == "" || slices.ContainsFunc(usage, func(u closing.Used) bool { return u.Customer != customer }) {
 		return ""
 	}
 	return " --customer " + sanitize.Argument(customer)
 }
 
-// usageTimes has the first and the last time of usage for each account, which is a monitor.Used without a time.
-type usageTimes map[monitor.Used]settle.Span
+// usageTimes has the first and the last time of usage for each account, which is a closing.Used without a time.
+type usageTimes map[closing.Used]settle.Span
 
-func (t usageTimes) add(u monitor.Used) {
+func (t usageTimes) add(u closing.Used) {
 	at := u.At
 	u.At = time.Time{}
 	span := t[u]
@@ -216,7 +216,7 @@ func (t usageTimes) add(u monitor.Used) {
 }
 
 // extremes returns the first and the last usage of each account. What lies between is as late as they are, at most.
-func (t usageTimes) extremes() (all []monitor.Used) {
+func (t usageTimes) extremes() (all []closing.Used) {
 	for u, span := range t {
 		for _, u.At = range slices.CompactFunc([]time.Time{span.Start, span.End}, time.Time.Equal) {
 			all = append(all, u)

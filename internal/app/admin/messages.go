@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/weir-relay/weir/internal/app/purpose"
+import "github.com/weir-relay/weir/internal/core/purpose"
 
 // OnlyMessages reports whether nothing in the database is billed, or waits to be.
 func (o *Overview) OnlyMessages() bool {

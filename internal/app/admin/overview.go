@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver"
@@ -51,7 +52,7 @@ func (db *Database) Overview(ctx context.Context) (*Overview, error) {
 	return db.overview(ctx, inspectNever)
 }
 
-// inspecting says when a reader makes its own monitor.Inspection, instead of taking the relays' latest one.
+// inspecting says when a reader asks the sources itself, instead of taking the relays' latest inspection.
 type inspecting int
 
 const (
@@ -63,8 +64,7 @@ const (
 const quick = 3 * time.Second
 
 func (db *Database) inspect(ctx context.Context, slot string) []problem.Case {
-	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
-	return append(in.Problems(ctx), in.MeterProblems(ctx)...)
+	return problem.Find(ctx, queue.Sources(db, db.Settings, slot)...)
 }
 
 func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, error) {

@@ -107,7 +107,7 @@ func (db *Database) Status(ctx context.Context, recount bool) (s *Status, err er
 	if s.Relays, err = home.Relays(ctx, db); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
-	if s.Meters, err = count.Differences(ctx, db, monitor.Plans(s.Relays)); err != nil && !pgerr.Missing(err) {
+	if s.Meters, err = count.Differences(ctx, db, count.Plans(s.Relays)); err != nil && !pgerr.Missing(err) {
 		return nil, err
 	}
 	if s.Slot, err = db.Slot(ctx); err != nil {

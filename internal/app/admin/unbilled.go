@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
@@ -18,13 +19,13 @@ import (
 
 // inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
 func (db *Database) inspectForRelays(ctx context.Context, slot string) []problem.Case {
-	if last := db.cache.inspection.Load(); last != nil && time.Since(last.at) < monitor.LookBusy {
+	if last := db.cache.inspection.Load(); last != nil && time.Since(last.at) < queue.LookBusy {
 		return last.problems
 	}
 	shared, done := forAllReaders(ctx)
 	defer done()
-	in := monitor.Inspection{DB: db, Settings: db.Settings, Slot: slot, Checks: db.Checks}
-	problems := slices.DeleteFunc(in.Problems(shared), func(p problem.Case) bool {
+	found := problem.Find(shared, queue.Quick(queue.Sources(db, db.Settings, slot))...)
+	problems := slices.DeleteFunc(found, func(p problem.Case) bool {
 		return !p.Unbilled && p.Code != "unchecked.failed"
 	})
 	if ctx.Err() == nil {

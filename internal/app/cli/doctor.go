@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/home"
@@ -130,7 +129,7 @@ func printFindings(a *kit.App, found []doctor.Finding) error {
 
 // checkTitle returns what the text calls a check. JSON always has the check's name, on which scripts rely.
 func checkTitle(settings *config.Config, check string) string {
-	if check == "bills" && purpose.Configured(settings).OnlyMessages() {
+	if check == "bills" && settings.Purposes().OnlyMessages() {
 		return "items"
 	}
 	return check

@@ -44,7 +44,6 @@ is lost, and no usage is billed twice.`,
 		kit.Act:     {adoptCommand()},
 	}
 	for _, f := range feature.All() {
-		a.Checks = append(a.Checks, f.Checks...)
 		a.Features = append(a.Features, f)
 		for place, commands := range f.Commands {
 			places[place] = append(places[place], commands...)

@@ -81,7 +81,6 @@ func deliver(ctx context.Context, a *kit.App, once, flush bool) error {
 		Guard:    a.WithoutSecrets,
 		Once:     once,
 		Flush:    flush,
-		Checks:   a.Checks,
 		Features: a.Features,
 	})
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/purpose"
 )
 
 // Bills reports whether a lane sends to a billing provider.
@@ -105,4 +106,18 @@ func (c *Config) Promises(lane string) provider.Provider {
 		return provider.Of(l.Type)
 	}
 	return provider.Provider{}
+}
+
+// Purposes returns what the settings alone say that each lane is for.
+func (c *Config) Purposes() purpose.Lanes {
+	all := purpose.Lanes{}
+	for name, l := range c.Lanes {
+		all[name] = purpose.Lane{Types: []string{l.Type}, Declared: l.Bills}
+	}
+	for _, meter := range c.Usage.Meters {
+		l := all[meter.Lane]
+		l.Metered = true
+		all[meter.Lane] = l
+	}
+	return all
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/engine/retention"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -117,5 +118,19 @@ func (c *Config) validateRetention(wrong *setting.Problems) {
 		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal %s: use %v or more", l.Keep, fate, least)
 		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
 			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")
+	}
+}
+
+// Keeping returns how a lane keeps its items, or zero if there is no such lane.
+func (c *Config) Keeping(lane string) retention.Keeping {
+	l := c.Lanes[lane]
+	if l == nil {
+		return retention.Keeping{}
+	}
+	return retention.Keeping{
+		Keep:      l.Keep,
+		ByDefault: l.Remove != "never" && c.Origin("lanes."+lane+".keep").Kind == "",
+		Packed:    c.Bills(lane),
+		Messages:  c.Purposes()[lane].OnlyMessages(),
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/core/inspect"
 )
@@ -18,7 +17,7 @@ func (f *frame) Menu() []menuEntry {
 // OnlyMessages reports whether no lane carries usage. Without a database to ask, the settings decide.
 func (f *frame) OnlyMessages() bool {
 	if f.console.Read == nil || f.console.lastSeen.Load() == nil {
-		return purpose.Configured(f.console.Config).OnlyMessages()
+		return f.console.Config.Purposes().OnlyMessages()
 	}
 	return f.console.onlyMessages.Load()
 }

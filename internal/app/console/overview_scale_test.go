@@ -89,8 +89,8 @@ SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE rel
 		_, errs[0] = monitor.ReadBacklogs(ctx, tx, provider.Stripe, relays)
 		_, errs[1] = monitor.ReadSafety(ctx, tx, provider.Stripe)
 		_, errs[2] = monitor.ReadCounting(ctx, tx, provider.Stripe)
-		_, errs[3] = monitor.ReadHour(ctx, tx, "t7", "tokens", hour)
-		_, errs[4] = monitor.ReadWindows(ctx, tx, report.Filter{TenantKey: "t7", From: hour, To: began}, 10)
+		_, errs[3] = report.ReadHour(ctx, tx, "t7", "tokens", hour)
+		_, errs[4] = report.ReadWindows(ctx, tx, report.Filter{TenantKey: "t7", From: hour, To: began}, 10)
 		p.ok(errors.Join(errs[:]...))
 		if n := fetched() - before; n == 0 || n > 100 {
 			t.Fatalf("want a few items and windows read, got %d", n)

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -88,7 +89,7 @@ func (p *plant) audit() {
 	p.ok(err)
 	settings := *p.admin.Settings
 	settings.Usage.Meters = map[string]count.Meter{"tokens": {}}
-	p.ok((&monitor.Auditor{DB: p.pool, Settings: &settings}).Once(p.t.Context()))
+	p.ok((&queue.Auditor{DB: p.pool, Settings: &settings}).Once(p.t.Context()))
 }
 
 // commit enqueues n items, quarantined if there is a reason, and returns the id of the first.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -115,7 +115,7 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.get("/").has("Usage is held on meter gpu_secnds: No meter of that name", "held on meter tokens: The tenant has no customer")
 
 	for customer, want := range map[string]string{"cus_right": "1000.75 = 1000.25 + 0.5; 1000.75 false", "more": "200 = 200; 450 true"} {
-		h, err := monitor.ReadHour(t.Context(), p.admin, customer, "tokens", hour)
+		h, err := report.ReadHour(t.Context(), p.admin, customer, "tokens", hour)
 		p.ok(err)
 		var items []string
 		for _, item := range h.Items {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/console"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -29,7 +28,6 @@ type Config struct {
 	Guard    func(http.Handler) http.Handler // wraps the listener's handler
 	Once     bool                            // send what is due and return, without reconcilers and listeners
 	Flush    bool                            // with Once: all usage is due now
-	Checks   []monitor.Check                 // of the features
 	Features console.Features                // whose pages the console serves
 
 	registry *prometheus.Registry // takes the metrics; only tests set it

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -40,21 +40,21 @@ type healthWatch struct {
 }
 
 // outdatedAfter is how long the looks may have to wait, as behind a long audit, before the gauge no longer relies on them.
-const outdatedAfter = 2 * monitor.LookIdle
+const outdatedAfter = 2 * queue.LookIdle
 
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
 		Name:    "health",
 		Problem: job.Overdue,
 		Failure: "weir's problems can't be read; delivery doesn't need them",
-		First:   monitor.LookBusy,
-		Every:   monitor.LookBusy,
+		First:   queue.LookBusy,
+		Every:   queue.LookBusy,
 		Within:  time.Minute,
 		Lock:    lock,
 		Ready:   ready,
 		Run: func(ctx context.Context) error {
 			changes := w.changes()
-			if changes == w.seen && time.Since(w.looked) < monitor.LookIdle && !w.failed && !w.allStandBy {
+			if changes == w.seen && time.Since(w.looked) < queue.LookIdle && !w.failed && !w.allStandBy {
 				return job.ErrNotDue
 			}
 			w.seen = changes

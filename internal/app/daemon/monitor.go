@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/relay"
@@ -22,7 +23,7 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 		}
 		return monitor.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
 	}
-	auditor := &monitor.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c, Checks: w.with.Checks}
+	auditor := &queue.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c}
 	watched := admin.Of(w.with.All, w.Database, w.log)
 	watch := &healthWatch{read: watched.Overview, changes: recorder.Changes}
 	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}

@@ -28,7 +28,7 @@ import (
 // countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.
 func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, streamed streamMoves, lag *usageLag) {
 	c := w.Settings
-	plans := func() []count.Plan { return monitor.Plans(w.relay.Relays()) }
+	plans := func() []count.Plan { return count.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
 		u := &uncounted{db: w.Pool, plans: plans, log: w.log, holdLevels: levelHolder(w.Pool)}
 		w.metrics.Add(metric.Scraped(func(m metric.Scrape) { usageFails(m, u.found.Load()) }))

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/engine/retention"
 )
 
 // This file estimates the size at which weir's tables will level off.
@@ -45,7 +45,7 @@ func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 	for _, in := range early {
 		earlyMeters = append(earlyMeters, in.Meter)
 	}
-	inflows, err := monitor.ReadInflows(ctx, d.db, rules, earlyMeters...)
+	inflows, err := retention.ReadInflows(ctx, d.db, rules, earlyMeters...)
 	if d.failed(check, err) {
 		return
 	}
@@ -88,12 +88,12 @@ func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 func roughBytes(n float64) string { return units.Bytes(int64(n)) }
 
 // forecastLane returns the forecast of a lane. removes says whether any of its items are ever removed.
-func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpose.Lane, removes bool) forecast {
+func forecastLane(c *config.Config, in retention.Inflow, early float64, use purpose.Lane, removes bool) forecast {
 	lane := c.Lanes[in.Lane]
 	at := "lanes." + in.Lane
 	others := in.Over(24*time.Hour) * (1 - in.EarlyShare) // a day
 	perDay := others + early
-	sizes := monitor.SizesOf(c, in.Lane, in.PayloadBytes)
+	sizes := c.Keeping(in.Lane).Sizes(in.PayloadBytes)
 	f := forecast{text: fmt.Sprintf("lane %s got about %s items in the last %s. At that rate ",
 		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}
 	fewerItems := "record raw usage, which weir adds up, instead of an item for each event"
@@ -116,8 +116,8 @@ func forecastLane(c *config.Config, in monitor.Inflow, early float64, use purpos
 
 	f.level = perDay * sizes.Kept(lane.Keep)
 	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
-	_, warned := monitor.KeepsTooMuch(c, in) // among the problems
-	if f.level >= monitor.SurprisingSize && !warned && c.Origin(at+".keep").Kind == "" {
+	_, warned := c.Keeping(in.Lane).TooMuch(in) // among the problems
+	if f.level >= retention.SurprisingSize && !warned && c.Origin(at+".keep").Kind == "" {
 		f.cure = "set " + at + ".keep"
 		if !use.OnlyMessages() {
 			f.cure += ", or " + fewerItems
@@ -148,7 +148,7 @@ func (d *Doctor) forecastUsage(ctx context.Context) (forecast, error) {
 	if len(d.Config.Usage.Meters) == 0 {
 		return forecast{}, nil
 	}
-	size, age, err := monitor.ReadUsageSize(ctx, d.db)
+	size, age, err := retention.ReadUsageSize(ctx, d.db)
 	if err != nil || age == nil || size < littleUsage {
 		return forecast{}, err
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/engine/retention"
 )
 
 // This file estimates what it costs to send usage within seconds: disk space, and events at the provider.
@@ -22,7 +22,7 @@ const (
 )
 
 // readEarlyInflows returns the inflows that are large enough to show a rate.
-func (d *Doctor) readEarlyInflows(ctx context.Context) (all []monitor.EarlyInflow, err error) {
+func (d *Doctor) readEarlyInflows(ctx context.Context) (all []retention.EarlyInflow, err error) {
 	var meters []string
 	for name, m := range d.Config.Usage.Meters {
 		if m.SendsEarly() {
@@ -32,8 +32,8 @@ func (d *Doctor) readEarlyInflows(ctx context.Context) (all []monitor.EarlyInflo
 	if len(meters) == 0 {
 		return nil, nil
 	}
-	all, err = monitor.ReadEarlyInflows(ctx, d.db, meters)
-	return slices.DeleteFunc(all, func(in monitor.EarlyInflow) bool {
+	all, err = retention.ReadEarlyInflows(ctx, d.db, meters)
+	return slices.DeleteFunc(all, func(in retention.EarlyInflow) bool {
 		return in.Items < fewEarlyItems || d.Config.Lanes[in.Lane] == nil
 	}), err
 }
@@ -42,7 +42,7 @@ func (d *Doctor) readEarlyInflows(ctx context.Context) (all []monitor.EarlyInflo
 const fewEarlyItems = 60
 
 // earlyPerDay returns how many early items a lane gets in a day.
-func earlyPerDay(all []monitor.EarlyInflow, lane string) (sum float64) {
+func earlyPerDay(all []retention.EarlyInflow, lane string) (sum float64) {
 	for _, in := range all {
 		if in.Lane == lane {
 			sum += in.Over(24 * time.Hour)
@@ -52,11 +52,11 @@ func earlyPerDay(all []monitor.EarlyInflow, lane string) (sum float64) {
 }
 
 // describeEarly returns what a meter's items cost. removes says whether any of the lane's items are ever removed.
-func describeEarly(c *config.Config, in monitor.EarlyInflow, removes bool) string {
+func describeEarly(c *config.Config, in retention.EarlyInflow, removes bool) string {
 	text := fmt.Sprintf("meter %s, with every: %s, made %s in the last %s. At that rate it sends about %s events a month",
 		in.Meter, units.Duration(c.Usage.Meters[in.Meter].Every), units.Thousands(fmt.Sprint(in.Items))+" items",
 		units.Age(in.Within), roughCount(in.Over(month)))
-	sizes := monitor.SizesOf(c, in.Lane, earlyPayloadBytes)
+	sizes := c.Keeping(in.Lane).Sizes(earlyPayloadBytes)
 	if removes {
 		text += ", and its items level off at about " + roughBytes(in.Over(24*time.Hour)*sizes.Kept(c.Lanes[in.Lane].Keep))
 	} else {
@@ -70,7 +70,7 @@ func describeEarly(c *config.Config, in monitor.EarlyInflow, removes bool) strin
 }
 
 // noteEvents has a note if a lane heads for events that its provider charges for.
-func (d *Doctor) noteEvents(in monitor.Inflow, early float64) {
+func (d *Doctor) noteEvents(in retention.Inflow, early float64) {
 	events := max(in.Over(month), early*month.Hours()/24)
 	billing := d.Config.Promises(in.Lane)
 	var fee string

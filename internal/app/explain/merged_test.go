@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/purge"
@@ -154,7 +154,7 @@ func TestMergedLevels(t *testing.T) {
 
 	settings := &config.Config{}
 	settings.Usage.Meters = map[string]count.Meter{"gb": {}}
-	w.must((&monitor.Auditor{DB: w.pool, Settings: settings}).Once(t.Context()))
+	w.must((&queue.Auditor{DB: w.pool, Settings: settings}).Once(t.Context()))
 	same(t, w.text(`SELECT sum(amount)::text FROM weir.ledger WHERE entry = 'd'`), "4.5")
 
 	forgotten, err := both.Read(t.Context(), ledger.Query{Items: ledger.OfAll, Since: hour}, func(*ledger.Entry) {})

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/redact"
@@ -35,7 +34,6 @@ type App struct {
 	env            []string
 	args           []string        // the command line
 	Types          []exporter.Type // that lanes can have
-	Checks         []monitor.Check // of the features
 	Features       []Feature
 	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
@@ -219,7 +217,6 @@ func Reach(ctx context.Context, url config.DSN, pool *connect.Pool) error {
 // Database returns one of all databases, with the checks of the features.
 func (a *App) Database(all shards.Set, d *shards.Database, log *slog.Logger) *admin.Database {
 	db := admin.Of(all, d, log)
-	db.Checks = a.Checks
 	return db
 }
 

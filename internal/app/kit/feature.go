@@ -8,14 +8,12 @@ package kit
 import (
 	"embed"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 )
 
 // Feature is a part of weir that package feature lists.
 type Feature struct {
 	Commands Commands
-	Checks   []monitor.Check
 	Desks    []Desk
 
 	// Pages returns its routes in a console. It gets the desks of all features.

@@ -1,19 +1,20 @@
 package monitor
 
 import (
-	"errors"
+	"context"
+	"math"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -56,21 +57,22 @@ END $$`)
 		t.Errorf("got %+v from %d pages, %v", open, read, err)
 	}
 	before = pagesRead(t, tx)
-	db := struct {
-		pgx.Tx
-		subscription.DB // these checks begin no transaction
-	}{Tx: tx}
-	in := Inspection{DB: db, Settings: &config.Config{}, openFrom: OpenFrom(relays)}
-	ages, err := in.openItems().Oldest(ctx, []string{"a", "served"})
-	err = errors.Join(err, checkOldItems(ctx, &in), checkCombinations(ctx, &in))
-	if read := pagesRead(t, tx) - before; err != nil || len(ages) != 2 || len(in.found) != 3 || read > 20 {
-		t.Errorf("got %v and %d problems from %d pages, %v", ages, len(in.found), read, err)
+	from := OpenFrom(relays)
+	ages, err := machine.NewStore(tx, machine.DefaultPolicy()).From(from).Oldest(ctx, []string{"a", "served"})
+	openFrom := func(context.Context) map[string]int64 { return from }
+	waits := []problem.Source{
+		failover.Inspector{DB: tx, Billing: (&config.Config{}).Billing, OpenFrom: openFrom}.Sources()[0],
+		providers.Inspector{DB: tx, OpenFrom: openFrom}.Sources()[0],
+	}
+	found := problem.Find(ctx, waits...)
+	if read := pagesRead(t, tx) - before; err != nil || len(ages) != 2 || len(found) != 3 || read > 20 {
+		t.Errorf("got %v and %+v from %d pages, %v", ages, found, read, err)
 	}
 	before = pagesRead(t, tx)
-	in = Inspection{DB: db, Settings: &config.Config{Lanes: map[string]*config.Lane{"served": {Type: "webhook"}}}}
-	err = errors.Join(checkOldItems(ctx, &in), checkCombinations(ctx, &in))
-	if read := pagesRead(t, tx) - before; err != nil || len(in.found) != 2 || read > 10 {
-		t.Errorf("with a lane of messages: got %d problems from %d pages, %v", len(in.found), read, err)
+	from = map[string]int64{"served": math.MaxInt64} // as for a lane of messages
+	found = problem.Find(ctx, waits...)
+	if read := pagesRead(t, tx) - before; len(found) != 2 || read > 10 {
+		t.Errorf("with a lane of messages: got %+v from %d pages", found, read)
 	}
 	want := map[string]int64{"served": 1001, "a": 1002, "z": 1003}
 	for _, b := range backlogs {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -19,6 +20,6 @@ func ReadFirstAttempt(ctx context.Context, db machine.DB, lane string, from int6
 	type row struct {
 		FirstAttempt *time.Time `json:"first_attempt"`
 	}
-	found, err := read[row](ctx, db, "read the first attempt of the open items", firstAttemptSQL, lane, from, Most)
+	found, err := asjson.Row[row](ctx, db, "read the first attempt of the open items", firstAttemptSQL, lane, from, Most)
 	return found.FirstAttempt, err
 }

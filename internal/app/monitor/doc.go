@@ -3,14 +3,14 @@
 //
 //	a relay's status ── Recorder ──▶ weir.reports, weir.rollups, weir.events ──┐
 //	                                                                           ├──▶ the Read functions
-//	windows, problems ─ Auditor ───▶ weir.audits, weir.ledger ─────────────────┘
+//	the audits of package queue ───▶ weir.audits, weir.ledger ─────────────────┘
 //
 // # Invariants
 //
 //   - No delivery depends on these tables. The package changes no others, and locks none of their rows.
 //   - A Recorder whose relay is idle runs no statement.
 //   - An audit is a audit.Scan: one relay makes it, and then all rest. It reads what has changed, and a fixed slice of
-//     the rest: see Progress.
+//     the rest: see balance.Progress.
 //   - A read is one statement, and finds items and windows only by index.
 //   - What isn't known is nil: never 0, and never the last value.
 //
@@ -58,7 +58,7 @@
 //
 // # Schedule
 //
-// Relays share the audits, whose schedule is in weir.audits: see Auditor.scans, and package machine for the audit of
+// Relays share the audits, whose schedule is in weir.audits: see queue.Auditor, and package machine for the audit of
 // items. After an audit, the next one waits a hundred times as long as it took, up to 12 hours, and the pages say how
 // old their figures are. The console and weir top --watch show the latest audit of problems. Other commands make their
 // own; status and top fall back on the relays' after 3 seconds.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -45,7 +46,7 @@ const eventsSQL = `
 
 // ReadEvents returns the latest events and acts of people, the newest first. What several relays have told is there once.
 func ReadEvents(ctx context.Context, db machine.DB, limit int) ([]Event, error) {
-	all, err := list[Event](ctx, db, "read events", eventsSQL, limit*mostWitnesses)
+	all, err := asjson.List[Event](ctx, db, "read events", eventsSQL, limit*mostWitnesses)
 	events := withoutEchoes(all)
 	return events[:min(limit, len(events))], err
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/asjson"
+	"github.com/weir-relay/weir/internal/core/closing"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -111,7 +113,7 @@ SELECT now(),
 
 // ReadFleet returns the relays and their reports.
 func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
-	f, err := read[Fleet](ctx, db, "read the relays", fleetSQL, home.PresentFor.Seconds())
+	f, err := asjson.Row[Fleet](ctx, db, "read the relays", fleetSQL, home.PresentFor.Seconds())
 	for i := range f.Relays {
 		r := &f.Relays[i]
 		overdue := r.Report != nil && r.Report.Busy && f.Now.Sub(r.Heard) > busyFor
@@ -254,7 +256,7 @@ WITH RECURSIVE waiting (lane, below, n) AS (
                           WHERE d.open AND d.exporter > w.lane AND d.exporter < w.below
                           ORDER BY d.exporter LIMIT 1) d
 )
-SELECT l.lane, u.id AS first, u.since, u.source, ` + closesSQL + ` AS closes,
+SELECT l.lane, u.id AS first, u.since, u.source, ` + closing.AtSQL + ` AS closes,
        why.awaits_sums, why.doubled IS TRUE AS doubled, why.streamed IS TRUE AS streamed,
        CASE WHEN l.lane = ANY ($1::text[]) THEN 0
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
@@ -291,11 +293,25 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 		}
 	}
 	starts, _ := json.Marshal(OpenFrom(relays)) // names and numbers can't fail
-	all, err := list[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
+	all, err := asjson.List[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
 	for i := range all {
 		if (all[i].AwaitsSums || all[i].Doubled) && err == nil {
 			err = all[i].readNext(ctx, db, p)
 		}
 	}
 	return all, err
+}
+
+// nextSQL is the first open item that waits neither for the sums nor on purpose. If the search ends early, its last item
+// stands for the rest.
+const nextSQL = `
+SELECT d.id, u.since, coalesce(u.source, ''), ` + closing.AtSQL + `
+  FROM (SELECT id FROM (SELECT *, row_number() OVER () AS n FROM (` + closing.OpenItemsSQL + `) d) d
+         WHERE NOT (awaits OR held) OR n = $4 LIMIT 1) d
+ CROSS JOIN LATERAL (` + closing.UsedSQL + `) u`
+
+// readNext sets Next.
+func (b *Backlog) readNext(ctx context.Context, db machine.DB, p provider.Provider) error {
+	rows := fetch.Rows(ctx, db, "read the open items", nextSQL, b.Lane, p.InvoiceGrace.Seconds(), b.First, MostOpen)
+	return rows.Each([]any{&b.Next.First, &b.Next.Since, &b.Next.Source, &b.Next.Closes}, func() error { return nil })
 }

@@ -11,11 +11,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/collect/bulk/resaved"
+	"github.com/weir-relay/weir/internal/engine/count/balance"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -140,7 +142,7 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 	for range 40 {
 		it := items[r.IntN(len(items))]
 		note("find " + it.Identifier)(inspect.FindID(ctx, pool, it.Identifier))
-		note("hour of " + it.Identifier)(ReadHour(ctx, pool, it.TenantKey, "tokens", it.InsertedAt.Truncate(24*time.Hour)))
+		note("hour of " + it.Identifier)(report.ReadHour(ctx, pool, it.TenantKey, "tokens", it.InsertedAt.Truncate(24*time.Hour)))
 		again := outbox.Item{Payload: json.RawMessage(strings.Replace(string(it.Payload), `.5"`, `.50"`, 1))}
 		note("enqueue "+it.Identifier)(nil, pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 			note("same amount")(resaved.SameAmounts(ctx, tx, []outbox.Item{again}, []outbox.Mismatch{{ID: it.ID}}))
@@ -165,7 +167,7 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 	safety, err := ReadSafety(ctx, pool, provider.Stripe)
 	note("safety")(nil, err)
 	note("unconfirmed")([]any{safety.Accepted, safety.Twice}, nil)
-	refunds, err := fetch.Structs[refund](ctx, pool, "read refunds", refundsSQL, refundNotice.Seconds())
+	refunds, err := failover.ReadRefunds(ctx, pool)
 	for i := range refunds {
 		refunds[i].Now = time.Time{}
 	}
@@ -175,13 +177,10 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 	for _, hours := range [][]time.Time{{day}, nil} {
 		db.Exec(t, `DELETE FROM weir.ledger`)
 		note("audit")(nil, pgx.BeginFunc(ctx, relaytest.Pool(t, db), func(tx pgx.Tx) error {
-			if _, err := tx.Exec(ctx, plansSQL); err != nil {
-				return err
-			}
-			_, err := auditHours(ctx, tx, nil, &Progress{}, hours)
+			_, err := balance.AuditHours(ctx, tx, nil, &balance.Progress{}, hours)
 			return err
 		}))
-		note(fmt.Sprint("ledger of ", hours))(ReadBalances(ctx, pool, time.Time{}, day.AddDate(1, 0, 0)))
+		note(fmt.Sprint("ledger of ", hours))(balance.Read(ctx, pool, time.Time{}, day.AddDate(1, 0, 0)))
 	}
 	return answers
 }

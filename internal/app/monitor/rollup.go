@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -102,7 +103,7 @@ func (s *sample) sharing(lane string) float64 {
 
 // ReadRollups returns the rollups that begin at since or later, the oldest first. width is one minute, or fifteen.
 func ReadRollups(ctx context.Context, db machine.DB, width time.Duration, since time.Time) ([]Rollup, error) {
-	return list[Rollup](ctx, db, "read rollups", `
+	return asjson.List[Rollup](ctx, db, "read rollups", `
 SELECT * FROM weir.rollups WHERE minutes = $1 AND at >= $2 ORDER BY at, lane`, int(width.Minutes()), since)
 }
 

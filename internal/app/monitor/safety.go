@@ -6,7 +6,9 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/closing"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/problem"
@@ -53,7 +55,7 @@ type Safety struct {
 	Held        []count.HeldUsage `json:"held"`
 	// Follows reports that the database follows tables, or has done so. Any role can tell that.
 	Follows bool `json:"follows_tables,omitempty"`
-	// Problems are those of the relays' latest Inspection, or nil if the next one is overdue.
+	// Problems are those of the relays' latest inspection, or nil if the next one is overdue.
 	Problems []problem.Case `json:"problems"`
 }
 
@@ -70,7 +72,7 @@ type Difference struct {
 const heldSQL = `
 WITH asked (tenant) AS (SELECT '')
 SELECT json_agg(h ORDER BY since, meter)
-  FROM (SELECT u.*, ` + closesSQL + ` AS closes
+  FROM (SELECT u.*, ` + closing.AtSQL + ` AS closes
           FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
                        trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
                        NULL::text AS lane, NULL::text AS customer,
@@ -137,11 +139,11 @@ SELECT (SELECT at FROM latest) AS audited,
               ORDER BY 1) AS twice,
        (SELECT min(closes) FILTER (WHERE NOT unsubscribed)
           FROM (SELECT lane, customer, meter, tenant, since FROM weir.attention ORDER BY id LIMIT 200) u,
-               LATERAL (` + prospectSQL + `) prospect) AS closes,
+               LATERAL (` + closing.ProspectSQL + `) prospect) AS closes,
        (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
-       (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closesSQL + `))
+       (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closing.AtSQL + `))
           FROM (SELECT exporter AS lane, meter, customer, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
                        coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
                   FROM drifts d
@@ -164,6 +166,9 @@ SELECT (SELECT at FROM latest) AS audited,
 
 // ReadSafety reads whether the money is safe. Repeats in messageLanes bill nothing.
 func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider, messageLanes ...string) (*Safety, error) {
-	return read[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds(),
+	return asjson.Row[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds(),
 		append([]string{}, messageLanes...))
 }
+
+// Most is how many rows a read counts. A count that has reached it means: at least so many.
+const Most = 5000

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
@@ -45,5 +46,5 @@ func ReadTableLags(ctx context.Context, db machine.DB, overlook time.Duration, e
 	if err != nil {
 		return nil, fetch.Wrap(step, err)
 	}
-	return list[TableLag](ctx, db, step, tableLagSQL, string(known), overlook.Seconds())
+	return asjson.List[TableLag](ctx, db, step, tableLagSQL, string(known), overlook.Seconds())
 }

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
@@ -89,5 +90,5 @@ SELECT key, coalesce((SELECT min(tenant_name) FROM weir.customers WHERE tenant_k
 
 // ReadTenants returns the first tenants whose keys sort after one, by their bytes.
 func ReadTenants(ctx context.Context, db machine.DB, after string, limit int) ([]Tenant, error) {
-	return list[Tenant](ctx, db, "list tenants", tenantsSQL, after, limit, newestItems, mostOfCustomers)
+	return asjson.List[Tenant](ctx, db, "list tenants", tenantsSQL, after, limit, newestItems, mostOfCustomers)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
@@ -68,5 +69,5 @@ func ReadUsageLags(ctx context.Context, db machine.DB, countedAt time.Time) ([]U
 	if !countedAt.IsZero() {
 		countedAgo = new(time.Since(countedAt))
 	}
-	return list[UsageLag](ctx, db, "read the lag of raw usage", usageLagSQL, countedAgo, uncountedMost)
+	return asjson.List[UsageLag](ctx, db, "read the lag of raw usage", usageLagSQL, countedAgo, uncountedMost)
 }

@@ -40,6 +40,12 @@ func (f *Found) Take(cases ...Case) {
 	}
 }
 
+// TakeAll adds what a function has returned, and passes its error on.
+func (f *Found) TakeAll(cases []Case, err error) error {
+	f.Take(cases...)
+	return err
+}
+
 // Find returns the cases of the sources, never nil. A source that fails is a case too.
 func Find(ctx context.Context, sources ...Source) []Case {
 	var found Found

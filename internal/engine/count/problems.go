@@ -26,7 +26,7 @@ var (
 	SameKey = ofUsage.Declare(problem.Kind{Code: "usage.same_key", Severity: problem.Ticket, Money: true,
 		Title: "Keys have levels in two series",
 		Cause: "A key got a level under other dimensions, and the meter lacks `same_key`."})
-	StrayCustomers = ofUsage.Declare(problem.Kind{Code: "usage.unknown_lane", Severity: problem.Ticket,
+	strayCustomers = ofUsage.Declare(problem.Kind{Code: "usage.unknown_lane", Severity: problem.Ticket,
 		Title: "Customers are in an unknown lane",
 		Cause: "Rows of weir.customers name a lane that isn't configured."})
 	MeterQuestion = ofMeters.Declare(problem.Kind{Code: "meters.question", Severity: problem.Ticket, Money: true,
@@ -63,7 +63,7 @@ var (
 	_ = ofUsage.Declare(problem.Kind{Code: "usage.planned", Severity: problem.Note,
 		Title: "Usage waits for a renewal",
 		Cause: "A level or a peak is dated at the tenant's next billing period."})
-	Silent = ofUsage.Declare(problem.Kind{Code: "usage.silent", Severity: problem.Ticket,
+	_ = ofUsage.Declare(problem.Kind{Code: "usage.silent", Severity: problem.Ticket,
 		Title: "A meter has fallen silent", Cause: "Its producers no longer record usage, or it is retired."})
 	_ = ofUsage.Declare(problem.Kind{Code: "usage.stopped_readings", Severity: problem.Ticket,
 		Title: "A level is billed without readings",
@@ -75,17 +75,17 @@ var (
 
 // The problems of thresholds.
 var (
-	ThresholdMeter = ofThresholds.Declare(problem.Kind{Code: "thresholds.unknown_meter", Severity: problem.Ticket,
+	thresholdMeter = ofThresholds.Declare(problem.Kind{Code: "thresholds.unknown_meter", Severity: problem.Ticket,
 		Title: "Thresholds name an unknown meter",
 		Cause: "The meter in weir.thresholds is misspelt, or not configured."})
-	ThresholdBills = ofThresholds.Declare(problem.Kind{Code: "thresholds.billing_lane", Severity: problem.Ticket,
+	thresholdBills = ofThresholds.Declare(problem.Kind{Code: "thresholds.billing_lane", Severity: problem.Ticket,
 		Title: "Thresholds name a lane that bills", Cause: "Only a webhook or a broker takes their messages."})
-	ThresholdLane = ofThresholds.Declare(problem.Kind{Code: "thresholds.unknown_lane", Severity: problem.Ticket,
+	thresholdLane = ofThresholds.Declare(problem.Kind{Code: "thresholds.unknown_lane", Severity: problem.Ticket,
 		Title: "Thresholds name an unknown lane", Cause: "No relay has the lane in weir.thresholds."})
-	ThresholdRefused = ofThresholds.Declare(problem.Kind{Code: "thresholds.refused", Severity: problem.Ticket,
+	thresholdRefused = ofThresholds.Declare(problem.Kind{Code: "thresholds.refused", Severity: problem.Ticket,
 		Title: "The messages of thresholds are refused",
 		Cause: "A constraint, a trigger or a missing grant keeps them out of the outbox."})
-	ThresholdsOverdue = ofThresholds.Declare(problem.Kind{Code: "thresholds.overdue", Severity: problem.Ticket,
+	thresholdsOverdue = ofThresholds.Declare(problem.Kind{Code: "thresholds.overdue", Severity: problem.Ticket,
 		Title: "Usage isn't compared with its thresholds",
 		Cause: "Relays are behind, or a transaction locks weir.gauges."})
 )

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -139,7 +138,7 @@ func TestInflowIsEstimatedForEachLane(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, items(500, "b", "accepted", 3, 3)+messages(2000, "b", "accepted", 60, 60)+
 		messages(500, "a", "accepted", 11, 11)+messages(1000, "a", "accepted", 5, 5))
-	got, err := monitor.ReadInflows(t.Context(), pgtest.Open(t, db.URL(), nil), []purge.Retention{tenMinutes})
+	got, err := ReadInflows(t.Context(), pgtest.Open(t, db.URL(), nil), []purge.Retention{tenMinutes})
 	if err != nil || len(got) != 2 {
 		t.Fatalf("got %+v, %v", got, err)
 	}

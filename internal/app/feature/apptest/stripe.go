@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/stripecheck"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/providers/stripe/experiments"
 )
 
 func stripeCommand() *kit.Command {
@@ -41,7 +41,7 @@ only a permission was missing.`,
 		Run:     o.run,
 	}
 	c.StringVar(&o.lane, "lane", "stripe", "`name` of the lane whose key and address to use")
-	c.DurationVar(&o.wait, "wait", stripecheck.DefaultWait, "longest time to wait for Stripe's sums and error reports")
+	c.DurationVar(&o.wait, "wait", experiments.DefaultWait, "longest time to wait for Stripe's sums and error reports")
 	c.StringVar(&o.save, "save", "", "`file` for Stripe's replies (default: weir-test-stripe-TIME.json)")
 	return c
 }
@@ -71,7 +71,7 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 	unsaved := errors.Join(report.Save(file, a.Cobra.Root().Version), file.Close())
 
 	w := a.Result(struct {
-		*stripecheck.Report
+		*experiments.Report
 		Replies string `json:"replies"`
 	}{Report: report, Replies: name})
 	printResults(w, report)
@@ -107,19 +107,19 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 }
 
 // prepare returns the check of the lane's account. It makes no request.
-func (o *stripeOptions) prepare(a *kit.App) (*stripecheck.Check, error) {
+func (o *stripeOptions) prepare(a *kit.App) (*experiments.Check, error) {
 	if o.wait <= 0 {
 		return nil, action.Inputf("--wait must be more than 0")
 	}
 	if _, ok := a.Settings.Lanes[o.lane]; !ok {
 		return nil, action.Inputf("the configuration has no lane %s: name a lane of type stripe with --lane", o.lane)
 	}
-	config := stripecheck.Config{Wait: o.wait, Progress: func(sentence string) { a.Stderr.Say("%s", sentence) }}
+	config := experiments.Config{Wait: o.wait, Progress: func(sentence string) { a.Stderr.Say("%s", sentence) }}
 	if _, err := lanes.Stripe(a.Settings, o.lane, a.Log(), func(c *stripe.Config) { config.Lane = *c }); err != nil {
 		return nil, err
 	}
-	check, err := stripecheck.New(config)
-	if errors.Is(err, stripecheck.ErrLiveKey) {
+	check, err := experiments.New(config)
+	if errors.Is(err, experiments.ErrLiveKey) {
 		return nil, action.Inputf("%w: use the key of a Stripe sandbox, which begins with sk_test_", err)
 	}
 	if err == nil && config.Lane.URL != "" {
@@ -129,7 +129,7 @@ func (o *stripeOptions) prepare(a *kit.App) (*stripecheck.Check, error) {
 }
 
 // printResults prints a line for each assumption, with the explanations below it.
-func printResults(w kit.Text, report *stripecheck.Report) {
+func printResults(w kit.Text, report *experiments.Report) {
 	if len(report.Results) == 0 {
 		return
 	}
@@ -150,8 +150,8 @@ func printResults(w kit.Text, report *stripecheck.Report) {
 	}
 	fmt.Fprintln(w)
 	w.Say("Assumptions that hold: %d, differ: %d, not checked: %d.",
-		report.Count(stripecheck.Holds), report.Count(stripecheck.Differs), report.Count(stripecheck.NotChecked))
-	if report.Count(stripecheck.Differs) > 0 && report.Broken() == 0 {
+		report.Count(experiments.Holds), report.Count(experiments.Differs), report.Count(experiments.NotChecked))
+	if report.Count(experiments.Differs) > 0 && report.Broken() == 0 {
 		w.Say("With this lane's settings, weir relies on none of those that differ.")
 	}
 }

@@ -1,10 +1,7 @@
 // Package bills compares what weir has sent with the provider's sums and invoices, and settles the differences.
 package bills
 
-import (
-	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
-)
+import "github.com/weir-relay/weir/internal/app/kit"
 
 // Feature returns its commands and pages.
 func Feature() kit.Feature {
@@ -12,7 +9,6 @@ func Feature() kit.Feature {
 		Pages:     pages,
 		Templates: templates,
 		Desks:     []kit.Desk{desk()},
-		Checks:    []monitor.Check{{Of: "Cancellations", Run: monitor.CheckCancellations}},
 		Commands: kit.Commands{
 			kit.Inspect: {explainCommand(), invoicesCommand()},
 			kit.Act:     {reconcileCommand()},

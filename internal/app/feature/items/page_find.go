@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/core/inspect"
@@ -86,7 +85,7 @@ func (m *match) find(ctx context.Context, d *web.Site) (err error) {
 		return err
 	}
 	now := time.Now()
-	windows, err := monitor.ReadWindows(ctx, d.Read,
+	windows, err := report.ReadWindows(ctx, d.Read,
 		report.Filter{TenantKey: m.Items.Who, Dimensions: map[string]string{}, From: now.Add(-recentUsage), To: now.Add(recentUsage)}, 1)
 	m.Usage = len(windows) > 0
 	return err

@@ -6,13 +6,13 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
 
 // hourBill follows one customer's usage of one meter and hour from its rows to the provider's sum.
 type hourBill struct {
-	monitor.Hour
+	report.Hour
 	Meter string
 	From  time.Time
 	Rows  int64
@@ -26,7 +26,7 @@ type hourBill struct {
 
 func (c *site) readHourBill(ctx context.Context, who, meter string, from time.Time) (*hourBill, error) {
 	read := func(from time.Time) (*hourBill, error) {
-		hour, err := monitor.ReadHour(ctx, c.Read, who, meter, from)
+		hour, err := report.ReadHour(ctx, c.Read, who, meter, from)
 		b := &hourBill{Hour: hour, Meter: meter, From: from}
 		b.add()
 		return b, err

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -62,7 +61,7 @@ func itemRows(items []*machine.Record) (rows []itemRow) {
 
 // onlyMessages reports whether a list needs no columns for usage.
 func (c *site) onlyMessages(ctx context.Context, rows []itemRow) bool {
-	lanes := purpose.Configured(c.Config)
+	lanes := c.Config.Purposes()
 	if len(rows) == 0 {
 		return c.Read.OnlyMessages(ctx)
 	}

@@ -11,10 +11,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -204,7 +204,7 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 func PrintSlot(w kit.Text, s *admin.Slot) {
 	defer func() {
 		for _, f := range s.Forgotten {
-			w.Say("UNUSED SLOT: %s\n  → %s", monitor.ForgottenText(f), f.Fix())
+			w.Say("UNUSED SLOT: %s\n  → %s", failover.ForgottenText(f), f.Fix())
 		}
 	}()
 	switch {

@@ -3,15 +3,11 @@
 // Package count keeps the schedules, and packages reconcile and invoice compare by them.
 package switching
 
-import (
-	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
-)
+import "github.com/weir-relay/weir/internal/app/kit"
 
-// Feature returns its commands and its check.
+// Feature returns its commands.
 func Feature() kit.Feature {
 	return kit.Feature{
 		Commands: kit.Commands{kit.Usage: {cutoverCommand(), compareCommand()}},
-		Checks:   []monitor.Check{{Of: "Cutovers", Run: check}},
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -85,7 +84,7 @@ func mayHaveMeters(ctx context.Context, a *kit.App) (bool, error) {
 	if len(a.Settings.Usage.Meters) > 0 {
 		return true, nil
 	}
-	stored, err := monitor.HasMeters(ctx, a.DB)
+	stored, err := count.HasMeters(ctx, a.DB)
 	if pgerr.Missing(err) { // a producer may flush, but not read the meters
 		return true, nil
 	}

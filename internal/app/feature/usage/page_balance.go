@@ -3,12 +3,12 @@ package usage
 import (
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/engine/count/balance"
 )
 
-// balance is a meter's line A = B = C = D.
-type balance struct {
-	monitor.Meter
+// sheet is a meter's line A = B = C = D.
+type sheet struct {
+	balance.Meter
 	AB, BC, CD  gap
 	Adds        bool // last values don't
 	Unexplained bool
@@ -39,10 +39,10 @@ func newGap(from, to decimal.Decimal, reasons ...gapReason) gap {
 	return g
 }
 
-func (c *site) balance(m monitor.Meter) balance {
+func (c *site) sheet(m balance.Meter) sheet {
 	b := m.Balance
 	unexplained := b.B.Add(b.Strays).Sub(b.A)
-	return balance{
+	return sheet{
 		Meter: m, Adds: m.Aggregate != "last", Unexplained: !unexplained.IsZero(),
 		AB: newGap(b.A, b.B,
 			gapReason{b.Strays.Neg(), "held without a window", "#held"},

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/balance"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
@@ -30,12 +31,12 @@ type usagePage struct {
 	Query      url.Values
 	Earlier    time.Time // the start of the period before
 
-	Balances    []balance
+	Balances    []sheet
 	BalancesErr error
-	Shown       *balance // the meter of the address, or the first
+	Shown       *sheet // the meter of the address, or the first
 	Rows        *charts.Chart
 	Counter     *count.Status // of a relay that counts, first of one that fails
-	Windows     []monitor.Window
+	Windows     []report.Window
 	WindowsErr  error
 	Unbilled    unbilled.Usage
 	UnbilledErr error
@@ -67,12 +68,12 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 			p.Counter = s
 		}
 	}
-	var meters []monitor.Meter
+	var meters []balance.Meter
 	if p.Audit != nil {
-		meters, p.BalancesErr = monitor.ReadBalances(ctx, c.Read, p.From, p.To)
+		meters, p.BalancesErr = balance.Read(ctx, c.Read, p.From, p.To)
 	}
 	for _, m := range meters {
-		b := c.balance(m)
+		b := c.sheet(m)
 		if p.Balances = append(p.Balances, b); p.Shown == nil && (p.Meter == "" && m.Aggregate != "" && b.Adds || p.Meter != "" && p.Meter == m.Name) {
 			p.Shown = &b
 		}
@@ -81,7 +82,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 		return nil, web.NotFound("There is no meter %q: it isn't configured, and has no usage in this period.", p.Meter)
 	}
 	if p.TenantKey != "" {
-		p.Windows, p.WindowsErr = monitor.ReadWindows(ctx, c.Read, p.Filter, mostWindows)
+		p.Windows, p.WindowsErr = report.ReadWindows(ctx, c.Read, p.Filter, mostWindows)
 	}
 	t, err := charts.ReadTimeline(c.Site, r, "1h")
 	if err != nil {
@@ -128,7 +129,7 @@ func newUsagePage(r *http.Request) (*usagePage, error) {
 func (p *usagePage) Headline() string {
 	switch {
 	case p.Counter != nil && p.Counter.Drift, p.Audit != nil && p.Audit.Rows != p.Audit.Placed,
-		slices.ContainsFunc(p.Balances, func(b balance) bool { return b.Unexplained }):
+		slices.ContainsFunc(p.Balances, func(b sheet) bool { return b.Unexplained }):
 		return "The rows differ from what the windows have. Run `weir usage audit`."
 	case p.Counter != nil && p.Counter.Error != "":
 		return "Usage isn't being counted. The rows are kept."
@@ -152,8 +153,8 @@ func (p *usagePage) Headline() string {
 func (*usagePage) Why(reason string) count.Hold { return count.HeldFor(reason) }
 
 // Top returns the series that have gained most, of the page's meter if it has one.
-func (p *usagePage) Top() []monitor.Gain {
-	top := slices.DeleteFunc(slices.Clone(p.Audit.Top), func(g monitor.Gain) bool { return p.Meter != "" && g.Meter != p.Meter })
+func (p *usagePage) Top() []balance.Gain {
+	top := slices.DeleteFunc(slices.Clone(p.Audit.Top), func(g balance.Gain) bool { return p.Meter != "" && g.Meter != p.Meter })
 	return top[:min(10, len(top))]
 }
 
@@ -170,6 +171,6 @@ func (c *site) usageFile(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	meters, err := monitor.ReadBalances(r.Context(), c.Read, p.From, p.To)
+	meters, err := balance.Read(r.Context(), c.Read, p.From, p.To)
 	return &web.View{Write: func(_ context.Context, w io.Writer) error { return admin.ExportBalances(w, p.From, p.To, meters) }}, err
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/home"
@@ -50,7 +49,7 @@ func showUsage(ctx context.Context, a *kit.App) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.Differences, err = count.Differences(ctx, a.DB, monitor.Plans(relays)); err != nil {
+	if s.Differences, err = count.Differences(ctx, a.DB, count.Plans(relays)); err != nil {
 		return err
 	}
 	w := a.Result(s)

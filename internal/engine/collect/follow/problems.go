@@ -96,6 +96,24 @@ var (
 		Cause: "A person has approved them, and no relay has billed them for 90 minutes."})
 )
 
+// Sources returns the checks of the triggers and of the comparison. Backlogs are read with each overview instead.
+func (s Settings) Sources(db fetch.DB, comparison ComparisonConfig) (all []problem.Source) {
+	triggers := func(ctx context.Context, cases *problem.Found) error {
+		faults, err := ReadFaults(ctx, db)
+		return cases.TakeAll(faults.Problems, err)
+	}
+	compared := func(ctx context.Context, cases *problem.Found) error {
+		return cases.TakeAll(ComparisonProblems(ctx, db, comparison))
+	}
+	if len(s.Meters) > 0 {
+		all = append(all, problem.Source{Of: "The triggers of followed tables", Find: triggers})
+	}
+	if len(s.Tables) > 0 {
+		all = append(all, problem.Source{Of: "The comparison of followed tables", Find: compared})
+	}
+	return all
+}
+
 // MigrateUp is the fix for a database that differs from the settings.
 const MigrateUp = "run `weir migrate up` with these settings, as the tables' owner"
 

@@ -2,7 +2,16 @@
 // only reads: package home notices the event, and package reconcile corrects the hours.
 package failover
 
-import "github.com/weir-relay/weir/internal/core/problem"
+import (
+	"context"
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/machine"
+)
 
 var ofOldItems = problem.Topic{Check: "old items"}
 
@@ -26,3 +35,31 @@ var (
 		Title: "Old items may be billed already",
 		Cause: "The provider's sums couldn't tell whether another copy or job has sent them."})
 )
+
+// Inspector looks for these problems, and for slots that a failover has left.
+type Inspector struct {
+	DB    machine.DB
+	Lanes purpose.Settings
+	// Billing returns the provider of a lane.
+	Billing func(lane string) provider.Provider
+	// OpenFrom returns for each lane an id below which it has no open item that waits for a billing provider.
+	OpenFrom func(context.Context) map[string]int64
+
+	Home       string // the setting
+	Slot       string
+	Streams    bool // relays read that slot
+	Reconciles bool
+	Reconcile  reconcile.Config
+	KeepUsage  time.Duration // how long raw rows are kept
+}
+
+// Sources returns all its checks.
+func (in Inspector) Sources() []problem.Source {
+	return []problem.Source{
+		{Of: "Old items", Find: in.checkOldItems},
+		{Of: "Items in doubt", Find: in.checkInDoubt},
+		{Of: "The database's home", Find: in.checkHomeName},
+		{Of: "Unused slots", Find: in.checkSlots},
+		{Of: "Refunds after a failover", Find: in.checkRefunds, Slow: true},
+	}
+}

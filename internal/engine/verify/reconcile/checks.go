@@ -1,6 +1,19 @@
 package reconcile
 
-import "github.com/weir-relay/weir/internal/core/problem"
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/machine"
+)
 
 // The problems of verification that falls behind.
 var (
@@ -19,3 +32,67 @@ var (
 		Title: "A lane seems to be renamed",
 		Cause: "A lane has the account of one that the settings lack, whose items nobody verifies."})
 )
+
+// Inspector looks for items that no sums can confirm, and for what other reporters do.
+type Inspector struct {
+	DB interface {
+		machine.DB
+		store.Queryer
+	}
+	Lanes  []string // of the settings
+	Counts bool     // the settings have meters of raw usage
+}
+
+// Sources returns all its checks.
+func (in Inspector) Sources() []problem.Source {
+	return []problem.Source{
+		{Of: "The names of lanes", Find: in.checkLaneNames},
+		{Of: "Accepted items", Find: in.checkUnconfirmable},
+		{Of: "Cutovers", Find: in.checkCutovers},
+	}
+}
+
+// checkUnconfirmable looks for accepted items that their lane's mapping doesn't cover.
+func (in Inspector) checkUnconfirmable(ctx context.Context, cases *problem.Found) error {
+	var lane string
+	var n int
+	err := fetch.Rows(ctx, in.DB, "count unreadable items", `
+SELECT exporter, sum(cardinality(a.items))
+  FROM weir.reconcilers r, unnest('{live,test}'::text[]) m (mode),
+       LATERAL (SELECT items FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
+ GROUP BY 1
+ ORDER BY 1`).Each([]any{&lane, &n}, func() error {
+		cases.Add(Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
+		return nil
+	})
+	if pgerr.Missing(err) { // a relay that doesn't reconcile need not read them
+		return nil
+	}
+	return err
+}
+
+// checkLaneNames asks about each lane that is gone while another one has its account. A lane's name is part of each
+// item's identity, and the key of its sums and invoice lines, so the other one doesn't take its place.
+func (in Inspector) checkLaneNames(ctx context.Context, cases *problem.Found) error {
+	relays, err := home.Relays(ctx, in.DB)
+	if err != nil {
+		return err
+	}
+	present := slices.Clone(in.Lanes)
+	for _, r := range relays {
+		present = slices.AppendSeq(present, maps.Keys(r.Lanes))
+	}
+	all, err := home.RenamedLanes(ctx, in.DB, present)
+	if pgerr.Missing(err) { // a relay that bills nobody need not read that
+		return nil
+	}
+	for _, l := range all {
+		fix := fmt.Sprintf("Name the lane %s again. If %s is a second lane, or producers already name it, keep both in the settings", l.Old, l.New)
+		p := cases.Add(LaneRenamed, fix,
+			"lane %s has the same account as lane %s, which the settings lack, so nobody checks that the items of %[2]s get invoiced",
+			l.New, l.Old)
+		p.Lane = l.Old
+	}
+	return err
+}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/stripecheck"
+	"github.com/weir-relay/weir/internal/providers/stripe/experiments"
 )
 
 // tape has all that a story needs to be played again without a server.
@@ -113,7 +113,7 @@ func redacted(body []byte) json.RawMessage {
 	if !json.Valid(body) {
 		return json.RawMessage("null")
 	}
-	return stripecheck.Redact(body)
+	return experiments.Redact(body)
 }
 
 func tapePath(dir, name string) string {
