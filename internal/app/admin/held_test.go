@@ -4,9 +4,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
@@ -28,6 +30,21 @@ func TestNoWriteOffForAFault(t *testing.T) {
 		fix := differences(&monitor.Safety{Held: []count.HeldUsage{held}, Problems: c.problems}, "Stripe")[0].Fix
 		if strings.Contains(fix, "write-off") != c.offered {
 			t.Errorf("%+v: %s", c, fix)
+		}
+	}
+}
+
+// A new hold needs no entry here in order to count as unbilled usage, and held windows count only once.
+func TestUsageOfAnySourceIsUnbilled(t *testing.T) {
+	db := &Database{Settings: &config.Config{}}
+	for _, code := range []string{"held.made_up", "invoice.made_up", "made.up"} {
+		found := (&problem.Kind{Code: code, Severity: problem.Ticket, Money: true}).New("", "")
+		found.Subject = problem.Subject{Meter: "tokens", Tenant: "acme"}
+		found.Amount = "7"
+		needs := append(count.HeldCases([]count.HeldUsage{{Reason: "no_customer"}}, nil, ""), found)
+		parts, err := db.problemParts(t.Context(), withoutParts(needs, []problem.Case{found}))
+		if err != nil || len(parts) != 1 || parts[0].Reason != code || unbilled.Add(parts).Words() != "7 `tokens`" {
+			t.Errorf("%s: got %+v, %v", code, parts, err)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	if orderErr != nil {
 		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken these", orderErr))
 	}
-	db.addUnbilled(ctx, o, lines, differing)
+	db.addUnbilled(ctx, o, s.Problems, lines, differing)
 	// Usage has each customer's and meter's amount by now.
 	o.Needs = joinMeters(payers.JoinQuestions(o.Needs, db.Settings.Usage.Unbilled.Free))
 	o.Unverified = append(db.tableGaps(ctx), gapsOf(f, o.Safety, o.Invoices, db.Settings)...)
@@ -128,7 +128,8 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 }
 
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
-func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.Stored, differing InvoiceLanes) {
+// inspected are the Needs that come from the sources.
+func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []problem.Case, lines []store.Stored, differing InvoiceLanes) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
 	parts, heldItems, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
@@ -146,10 +147,8 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, lines []store.
 			parts = append(parts, b.Parts()...)
 		}
 		problems = append(problems, p)
-		// A relay of release 0.5.0 stores these with its inspection.
-		o.Needs = slices.DeleteFunc(o.Needs, func(stored problem.Case) bool { return stored.Code == p.Code })
 	}
-	others, othersErr := db.problemParts(ctx, o.Needs)
+	others, othersErr := db.problemParts(ctx, withoutParts(o.Needs, inspected))
 	o.Usage = unbilled.Add(append(parts, others...))
 	db.nameTenants(ctx, o.Usage)
 	o.UsageErr = cmp.Or(tablesErr, itemsErr, behindErr, othersErr)
@@ -172,7 +171,7 @@ func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (
 	if !o.Runs() {
 		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot))
 	}
-	db.addUnbilled(ctx, o, nil, nil)
+	db.addUnbilled(ctx, o, o.Needs, nil, nil)
 	return o.Usage, o.UsageErr
 }
 

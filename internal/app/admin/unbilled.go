@@ -148,15 +148,21 @@ func (db *Database) meterOf(event string) string {
 	return event
 }
 
-// kindsWithParts are the kinds of problems whose usage is read from its own table.
-var kindsWithParts = []string{"held", "invoice", "reason", "queue"}
+// withoutParts leaves out the problems that the overview reads from their own tables, together with their usage. What
+// a source has found stays, whatever its family.
+func withoutParts(problems, inspected []problem.Case) []problem.Case {
+	return slices.DeleteFunc(slices.Clone(problems), func(p problem.Case) bool {
+		sameKind := func(found problem.Case) bool { return found.Code == p.Code }
+		return slices.Contains([]string{"held", "invoice", "reason", "queue"}, p.Family()) && !slices.ContainsFunc(inspected, sameKind)
+	})
+}
 
 // problemParts returns the usage of all other problems that leave some unbilled, so that a new check needs no code here.
 func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (parts []unbilled.Part, _ error) {
 	escaped := false
 	for _, p := range problems {
 		leavesUnbilled := p.Unbilled || p.Is(deliver.CountingFails)
-		if !leavesUnbilled || slices.Contains(kindsWithParts, p.Family()) {
+		if !leavesUnbilled {
 			continue
 		}
 		if p.Is(unbilled.Drift) && p.Tenant != "" { // it names only the largest of its differences
