@@ -61,7 +61,8 @@ func NewFor(s Settings, uses []Use) (*Exporter, error) {
 }
 
 // Holding returns an Exporter that keeps usage back while twice reports that two contracts would bill it. It calls twice
-// for each item, from several goroutines, and shares e's connections.
+// for each item, from several goroutines, and shares e's connections. Such an item stays pending until
+// machine.Store.Hurry makes it due.
 func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
 	holding := *e
 	holding.doubled = twice

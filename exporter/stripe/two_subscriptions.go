@@ -10,7 +10,7 @@ import (
 )
 
 // Holding returns an Exporter that keeps usage back while twice reports that two subscriptions would bill it. It
-// calls twice for each item, from several goroutines.
+// calls twice for each item, from several goroutines. Such an item stays pending until machine.Store.Hurry makes it due.
 func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
 	holding := *e
 	holding.doubled = twice

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -22,6 +23,10 @@ func Advice(r *machine.Record, fate Fate) []string {
 	switch r.State {
 	case machine.Pending:
 		hold := command("hold it back", "hold %d", r.ID)
+		if onpurpose.Parked(r) {
+			return []string{"Relays send it once only one subscription or price would bill it. To see what that needs:",
+				command("", "status"), hold}
+		}
 		if r.NextAttemptAt.After(r.Now) {
 			return []string{"Nothing: the relay sends it in " + units.Age(r.NextAttemptAt.Sub(r.Now)) + ".", hold}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/purpose"
 	"github.com/weir-relay/weir/machine"
 )
@@ -34,6 +35,9 @@ func (db *Database) nextWithControls(ctx context.Context, r *machine.Record, fat
 	controls, _ := control.Read(ctx, db) // the other advice is still right
 	if p := controls[r.Exporter].Pause; p != nil {
 		return []string{"Its lane is " + PauseWords(p) + ".", command("", "resume %s", sanitize.Argument(r.Exporter))}
+	}
+	if onpurpose.Parked(r) {
+		return Advice(r, fate)
 	}
 	lines := db.next(ctx, r, fate)
 	if r.LastError == nil {

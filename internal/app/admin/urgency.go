@@ -11,18 +11,12 @@ import (
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // This file decides when a problem is due. One that pages is due now, and the others can wait for working hours.
 
 // night is how near a deadline must be, so that it can't wait for working hours.
 const night = 16 * time.Hour
-
-// pages reports whether a problem pages, although it has no kind that says so.
-func pages(p problem.Case) bool {
-	return p.Code == payers.DoubledCode && p.Level == problem.Bad // what is held makes its lane fall behind
-}
 
 // behindAt returns when the wait of a lane begins to page, or nil if it never does. Only a lane of messages may rest
 // during a person's pause, and catch up afterwards.
@@ -80,9 +74,6 @@ func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 // and sorts the problems.
 func (f *Flow) rank(problems []problem.Case) {
 	for i, p := range problems {
-		if pages(p) {
-			p = p.As(problem.Page)
-		}
 		for _, l := range f.Lanes {
 			switch at := f.behindAt(l); {
 			case at == nil || p.Pages() || !p.Needy() || !explainsWait(p, l):

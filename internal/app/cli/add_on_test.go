@@ -37,7 +37,6 @@ func (d *invoicedDay) sayBothAreMeant() {
 
 // release lets relays send what they no longer hold, and settle it.
 func (d *invoicedDay) release() {
-	d.db.Exec(d.t, retrySQL)
 	d.work()
 	d.compareNow()
 	d.compareNow()

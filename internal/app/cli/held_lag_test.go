@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -28,10 +29,10 @@ func TestHeldUsageIsNoLagAndHidesNone(t *testing.T) {
 			w := watchRelay(d.cli)
 			now := time.Since(d.zero)
 			record(d, now, "twice", 600)
-			awaitTrue(t, d.db, `SELECT FROM weir.deliveries WHERE starts_with(last_error, 'two_subscriptions')`)
+			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
 			record(d, now, "twice", 5)
 			awaitTrue(t, d.db, `SELECT FROM weir.windows WHERE total = 605 AND early_at < now() - interval '2 seconds'
-				UNION ALL SELECT FROM weir.deliveries WHERE starts_with(last_error, 'two_subscriptions') HAVING count(*) = 2`)
+				UNION ALL SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL+` HAVING count(*) = 2`)
 			d.db.Exec(t, anHourPassesSQL)
 
 			d.db.Exec(t, `
@@ -43,7 +44,7 @@ func TestHeldUsageIsNoLagAndHidesNone(t *testing.T) {
 			w.awaitLag(func(seconds float64) bool { return seconds > 20*60 && seconds < 30*60 })
 			d.comesToSay("status", "Lane `stripe` is behind: its oldest item has waited for 2")
 
-			d.db.Exec(t, retrySQL)
+			d.db.Exec(t, retrySQL+` AND last_error IS NULL`)
 			w.awaitLag(func(seconds float64) bool { return seconds == 0 })
 			d.has("cus_other 1", sentSQL)
 			d.comesToSay("doctor", "cus_twice has the subscriptions")

@@ -25,7 +25,6 @@ func TestSecondPriceOnAMeterIsBilledOnce(t *testing.T) {
 			d.need("payers.two_subscriptions", "cus_c has two prices", "2500 of tokens waits", "remove the newer price, "+price)
 
 			d.ask(recently+5*time.Minute, http.MethodDelete, "/v1/subscription_items/"+item.ID+"?proration_behavior=none", "")
-			d.db.Exec(t, retrySQL)
 			d.work()
 			d.compareNow()
 			d.asksNothing()
@@ -52,7 +51,6 @@ func TestOneAnswerCoversAllWhoAddTheSameSecondPrice(t *testing.T) {
 	d.has("", sentSQL)
 	answer := advised(d.need("payers.two_subscriptions", "cus_a", "cus_b"), "`weir (usage settle .*?)`")
 	d.yes(append(strings.Fields(answer), "--all-customers", "--reason", "a surcharge")...).wants(exitOK, "dismissed")
-	d.db.Exec(t, retrySQL)
 	d.work()
 	d.asksNothing()
 	d.invoiced("a[{10} {10}] b[{10} {10}]")

@@ -49,7 +49,6 @@ func (c *contracted) work() {
 		c.db.Exec(c.t, `UPDATE weir.audits SET next_at = now() WHERE kind = 'periods/billing'`)
 		c.db.Exec(c.t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
 		c.db.Exec(c.t, `UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL`)
-		c.db.Exec(c.t, retrySQL)
 		c.run("run", "--once").wants(exitOK)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -73,12 +74,11 @@ func TestDoubleSignUpIsBilledOnce(t *testing.T) {
 			record(d, recently+2*time.Minute, "other", 50)
 			d.work()
 			d.has("cus_other 50, cus_twice 400", sentSQL)
-			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); !p.Urgent {
-				t.Errorf("it isn't urgent: %+v", p)
+			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); p.Severity() != problem.Ticket {
+				t.Errorf("it is no ticket: %+v", p)
 			}
 
 			d.ask(recently+5*time.Minute, http.MethodDelete, "/v1/subscriptions/"+second.ID, "")
-			d.db.Exec(t, retrySQL)
 			d.work()
 			d.asksNothing()
 			d.invoiced("other[{50}] twice[{1000}]")
@@ -102,7 +102,6 @@ func TestOlderOfTwoSubscriptionsEndsWithItsUsageBilled(t *testing.T) {
 
 			d.ask(6*time.Hour, http.MethodDelete, "/v1/subscriptions/"+older.ID, "")
 			d.db.Exec(t, relistSQL)
-			d.db.Exec(t, retrySQL)
 			d.sendAt(7 * time.Hour)
 			d.compareNow()
 			d.compareNow()
@@ -132,7 +131,6 @@ func TestRelayWithoutSettingsHoldsADoubleSignUp(t *testing.T) {
 
 	d.ask(time.Since(d.zero), http.MethodDelete, "/v1/subscriptions/"+second.ID, "")
 	pgtest.Eventually(t, time.Minute, func() error {
-		d.db.Exec(t, retrySQL)
 		return d.db.Pool().QueryRow(t.Context(), `SELECT WHERE (`+sentSQL+`) = 'cus_twice 1000'`).Scan()
 	})
 	d.invoiced("twice[{1000}]")
@@ -152,13 +150,11 @@ func TestHoldOutlastsTheDraftsOfADoubleSignUp(t *testing.T) {
 		WHERE kind = 'periods/stripe'`, d.zero.Add(24*time.Hour)) // as a round before the renewal has left it
 	d.work()
 	d.ask(time.Since(d.zero)-time.Minute, http.MethodDelete, "/v1/subscriptions/"+second.ID, "")
-	d.db.Exec(t, retrySQL)
 	d.work()
 	d.has("", sentSQL)
 
 	d.db.Exec(t, `UPDATE weir.audits SET result = jsonb_set(result::jsonb, '{overlaps,0,renewed}', to_jsonb(now() - interval '2 hours 1 minute'))::json
 		WHERE kind = 'periods/stripe'`)
-	d.db.Exec(t, retrySQL)
 	d.work()
 	d.has("cus_twice 600", sentSQL)
 }
@@ -177,7 +173,6 @@ func TestOneAnswerCoversAllWhoAreMeantToPayTwice(t *testing.T) {
 	d.has("", sentSQL)
 	answer := advised(d.need("payers.two_subscriptions", "cus_a", "cus_b"), "`weir (usage settle .*?)`")
 	d.yes(append(strings.Fields(answer), "--all-customers", "--reason", "a surcharge")...).wants(exitOK, "dismissed")
-	d.db.Exec(t, retrySQL)
 	d.work()
 	d.asksNothing()
 	d.invoiced("a[{10}] a[{10}] b[{10}] b[{10}]")
@@ -266,4 +261,33 @@ func TestUsageWithoutASubscriptionIsNoInvoiceLine(t *testing.T) {
 	if out := d.run("status").stdout; strings.Contains(out, "invoice line") {
 		t.Error(out)
 	}
+}
+
+// No relay claims a held item again until its hold ends, and then nobody has to.
+func TestHeldItemsAreParkedUntilOneSubscriptionIsLeft(t *testing.T) {
+	d := newFirstDay(t, readmeMeters)
+	d.subscribe(0, "other", "flexible", "tokens")
+	d.subscribe(0, "twice", "flexible", "tokens")
+	second := d.subscribe(time.Second, "twice", "flexible", "tokens")
+	d.enqueueTokens(time.Hour, "twice", 600)
+	d.enqueueTokens(2*time.Hour, "twice", 5)
+	d.enqueueTokens(2*time.Hour, "other", 50)
+	d.work()
+	const parkedSQL = `SELECT string_agg(id || ' ' || lease_token, ', ' ORDER BY id) FROM weir.deliveries d WHERE ` + onpurpose.ParkedSQL
+	var parked string
+	if err := d.db.Pool().QueryRow(t.Context(), parkedSQL).Scan(&parked); err != nil {
+		t.Fatal(err)
+	}
+	d.run("show", "1").wants(exitOK, "once only one subscription or price would bill it")
+	d.work()
+	d.has(parked, parkedSQL) // each claim raises the token
+
+	d.db.Exec(t, retrySQL+` AND id = 2`) // as the last release has left it
+	d.work()
+	d.has("2", `SELECT count(*)::text FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
+	d.has("cus_other 50", sentSQL)
+
+	d.ask(recently, http.MethodDelete, "/v1/subscriptions/"+second.ID, "")
+	d.work()
+	d.invoiced("other[{50}] twice[{605}]")
 }

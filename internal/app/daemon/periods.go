@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -144,7 +145,8 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 		next, ran = min(next, due), true
 	}
 	if ran {
-		states, _ := k.readPeriods(ctx) // the round has said if the database fails
+		states, err := k.readPeriods(ctx)
+		failed = cmp.Or(failed, err)
 		k.unlearnt = slices.ContainsFunc(states, func(s periods.State) bool { return s.Error != "" })
 		for _, s := range states {
 			k.failing.WithLabelValues(s.Lane).Set(metric.Flag(s.Error != "" || s.Unheard() > s.Every))

@@ -10,17 +10,22 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 )
 
-// readPeriods returns the states of the lanes, and has each lane hold what its state says.
+// readPeriods returns the states of the lanes, and has each lane hold only what its state says.
 func (w *work) readPeriods(ctx context.Context) ([]periods.State, error) {
 	states, err := periods.States(ctx, w.Pool)
-	if err == nil {
-		w.accounts.holds.Set(states)
+	if err != nil {
+		return states, err
 	}
-	return states, err
+	var lanes []string
+	for _, l := range w.accounts.lanes {
+		lanes = append(lanes, l.name)
+	}
+	w.accounts.holds.Set(states)
+	return states, w.accounts.holds.Release(ctx, w.Pool, lanes)
 }
 
 // subscriptionsJob takes the calendar's place for a lane without meters in the settings, whose subscriptions can be just
-// as wrong. It makes no statement unless this relay has lately sent an item, or something is known to be wrong.
+// as wrong. It runs only hourly, unless this relay has lately sent an item, or something is known to be wrong.
 func (w *work) subscriptionsJob(l *periods.Learner) job.Job {
 	var started, unresolved bool
 	return job.Job{
@@ -31,7 +36,7 @@ func (w *work) subscriptionsJob(l *periods.Learner) job.Job {
 		Ready:   w.atHome,
 		Run: func(ctx context.Context) error {
 			active := time.Since(w.lastSent(l.Lane)) < 2*l.Interval+savingTakes
-			if started && !active && !unresolved {
+			if started && !active && !unresolved && !w.accounts.holds.ReleaseDue() {
 				return job.ErrNotDue
 			}
 			if (active || unresolved) && w.learnsWithoutMeters() {

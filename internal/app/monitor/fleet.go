@@ -228,7 +228,7 @@ type Backlog struct {
 	Open int64 `json:"open,omitempty"`
 	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
 	HaltedBy int64 `json:"halted_by,omitempty"`
-	// Doubled reports that First is held since two subscriptions would bill it, and that relays look at it on time.
+	// Doubled reports that First is parked, since two subscriptions would bill it.
 	Doubled bool `json:"doubled,omitempty"`
 	// Streamed reports that First has gone to the provider's stream, so that no single call may repeat it.
 	Streamed bool `json:"streamed,omitempty"`
@@ -274,7 +274,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closing.AtSQL + ` AS closes
         LIMIT 1) u ON true
   LEFT JOIN LATERAL (
        SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') AS awaits_sums,
-              starts_with(d.last_error, '` + onpurpose.TwoSubscriptions + `:') AND ` + onpurpose.OnPurposeSQL + ` AS doubled,
+              ` + onpurpose.ParkedSQL + ` AS doubled,
               d.streamed AND d.first_attempt_at IS NOT NULL AS streamed
          FROM weir.deliveries d
         WHERE d.id = u.id

@@ -9,15 +9,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// TwoSubscriptions is the code of an item that two subscriptions, prices or contracts would each bill.
-const TwoSubscriptions = "two_subscriptions"
-
-// OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A correction does until its original has
-// an outcome: if that is late, the original is the lag. So does a level for the one before it. An item that no relay
-// looks at on time is late like any other.
+// OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A parked one does. A correction does until
+// its original has an outcome: if that is late, the original is the lag. So does a level for the one before it. If no
+// relay looks at one of those on time, it is late like any other.
 const OnPurposeSQL = `
-(d.open AND split_part(d.last_error, ':', 1) IN ('` + TwoSubscriptions + `', 'original_open', 'original_uncertain', 'earlier_level')
-        AND d.next_attempt_at > now() - interval '5 minutes') IS TRUE`
+(` + ParkedSQL + `
+ OR d.open AND split_part(d.last_error, ':', 1) IN ('original_open', 'original_uncertain', 'earlier_level')
+    AND d.next_attempt_at > now() - interval '5 minutes') IS TRUE`
 
 // lagSQL reads the items that wait on purpose, and one more.
 const lagSQL = `

@@ -12,6 +12,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+// Code is that of a held item.
+const Code = "two_subscriptions"
+
 // Test reports whether a customer's usage of a meter at some time would be billed twice. With nil, none would.
 type Test = func(customer, meter string, at time.Time) bool
 
@@ -22,25 +25,18 @@ type Usage struct {
 	At              time.Time
 }
 
-// A held item is tried again after as long as it has waited, within these bounds.
-const (
-	shortestHold = time.Minute
-	longestHold  = 10 * time.Minute
-)
-
-// Hold returns an outcome if an item's usage would be billed twice, and otherwise nil. A credit is sent, and so is an
-// item that the provider may already have: only a repeat can tell.
+// Hold returns an outcome that parks an item if its usage would be billed twice, and otherwise nil. A credit is sent, and
+// so is an item that the provider may already have: only a repeat can tell.
 func Hold(twice Test, item *machine.Item, u Usage) *exporter.Outcome {
 	if twice == nil || !item.FirstAttempt || strings.HasPrefix(u.Value, "-") || !twice(u.Customer, u.Meter, u.At) {
 		return nil
 	}
-	waited := item.ClaimedAt.Sub(item.InsertedAt)
 	return &exporter.Outcome{
 		Kind:   exporter.Retry,
 		Health: exporter.NotCalled,
 		Cost:   machine.Unsent,
-		After:  machine.Jitter(min(max(waited, shortestHold), longestHold)),
-		Code:   onpurpose.TwoSubscriptions,
+		After:  onpurpose.Park,
+		Code:   Code,
 		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would each bill it; it is sent once one " +
 			"is gone, and no draft invoice of theirs can take it"),
 	}

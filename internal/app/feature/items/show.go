@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -74,7 +75,7 @@ func printItem(w kit.Text, it *admin.Item) {
 	add("source", text(it.Source))
 	add("traceparent", text(it.Traceparent))
 	add("inserted", when(&it.InsertedAt))
-	if it.State == machine.Pending {
+	if it.State == machine.Pending && !onpurpose.Parked(it.Record) {
 		add("due", when(&it.NextAttemptAt))
 	}
 	attempts := fmt.Sprint(it.Attempts)

@@ -3,12 +3,16 @@ package periods
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/machine"
 )
 
 // A provider bills an event at each price that the customer has on its meter. So once a second one joins, relays keep that
@@ -110,9 +114,14 @@ func (r *round) noteReleases(ctx context.Context, before []Hold) error {
 	return fetch.Wrap("record that held usage is released", err)
 }
 
-// Holds is a relay's copy of the holds of all lanes, so that sending needs no statement. It is safe for concurrent use.
+// Holds is a relay's copy of the holds of all lanes, so that sending needs no statement. A lane parks the items that they
+// cover (see package onpurpose), and Release ends that. It is safe for concurrent use.
 type Holds struct {
 	since atomic.Pointer[map[[3]string]time.Time] // by lane, customer and event
+
+	mu       sync.Mutex
+	ended    time.Time // when a hold last left the copy
+	released time.Time // when Release last began a search that succeeded
 }
 
 // Set replaces them.
@@ -123,7 +132,78 @@ func (h *Holds) Set(states []State) {
 			since[[3]string{s.Lane, hold.Customer, hold.Event}] = hold.Since
 		}
 	}
-	h.since.Store(&since)
+	before := h.since.Swap(&since)
+	if before == nil {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for key := range *before {
+		if _, lasts := since[key]; !lasts {
+			h.ended = time.Now()
+		}
+	}
+}
+
+const (
+	// parkingTakes is how long a relay may need to save that it has parked an item.
+	parkingTakes = 5 * time.Minute
+	// releaseEvery is the pause between searches otherwise. They find what a relay has parked just before it died.
+	releaseEvery = time.Hour
+)
+
+// ReleaseDue reports whether Release would search. That reads all open items of a lane, so it is rare.
+func (h *Holds) ReleaseDue() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Since(h.released) > releaseEvery || h.released.Before(h.ended.Add(parkingTakes))
+}
+
+// unheldSQL returns the parked items of the lanes $1 that no hold names. A lane judges each of them again, and parks
+// one that has a feature in place of its meter again if need be.
+const unheldSQL = `
+SELECT d.id
+  FROM unnest($1::text[]) l (lane),
+       LATERAL (SELECT d.id FROM weir.deliveries d
+                 WHERE d.open AND d.exporter BETWEEN l.lane AND l.lane AND ` + onpurpose.ParkedSQL + `
+                 ORDER BY d.exporter, d.id) d
+ WHERE (SELECT ($2::text::jsonb -> l.lane -> (o.payload ->> 'customer')) ? (o.payload ->> 'meter')
+          FROM weir.outbox o
+         WHERE o.id = d.id) IS NOT TRUE`
+
+var releaser = machine.Operator{Actor: "weir", Reason: "two subscriptions may no longer bill it"}
+
+// releasedAtOnce is how many items one transaction makes due.
+const releasedAtOnce = 1000
+
+// Release makes the parked items of some lanes due whose hold has ended, if a search is due. Call it after Set.
+func (h *Holds) Release(ctx context.Context, db machine.DB, lanes []string) error {
+	if !h.ReleaseDue() {
+		return nil
+	}
+	began := time.Now()
+	events := map[string]map[string][]string{} // by lane and customer
+	for key := range *h.since.Load() {
+		lane, customer := key[0], key[1]
+		if events[lane] == nil {
+			events[lane] = map[string][]string{}
+		}
+		events[lane][customer] = append(events[lane][customer], key[2])
+	}
+	held, _ := json.Marshal(events) // names can't fail
+	ids, err := fetch.Values[int64](ctx, db, "look for items whose hold has ended", unheldSQL, lanes, string(held))
+	if err != nil {
+		return err
+	}
+	for portion := range slices.Chunk(ids, releasedAtOnce) {
+		if _, err := machine.NewStore(db, machine.DefaultPolicy()).Hurry(ctx, portion, releaser); err != nil {
+			return err
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.released = began
+	return nil
 }
 
 // Of returns a test of whether a lane holds the usage of a time.

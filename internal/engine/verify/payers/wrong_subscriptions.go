@@ -17,12 +17,27 @@ import (
 const (
 	// TwoSubscriptions is the reason under which weir usage settle dismisses a problem of Doubled.
 	TwoSubscriptions = "two_subscriptions"
-	// DoubledCode is the code of those problems.
-	DoubledCode = "payers." + TwoSubscriptions
 
 	doubledNamed = 20
 	othersToo    = "; other customers have such prices too"
 )
+
+// Doubling is the kind of the problems of Doubled.
+var Doubling = problem.Declare(problem.Kind{Code: "payers." + TwoSubscriptions, Severity: problem.Ticket, Money: true,
+	Title: "Two subscriptions or prices bill one meter",
+	Cause: "A customer has signed up twice or has got a second price, so relays hold its usage of the meter.",
+	Answers: []*problem.Answer{{Verb: "dismiss", Command: "usage settle --why " + TwoSubscriptions + " --dismiss",
+		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send what they hold, and each price bills all of the usage."}}})
+
+var meterReplaced = problem.Declare(problem.Kind{Code: "payers.meter_replaced", Severity: problem.Ticket, Money: true,
+	Title: "The price is on a meter that was replaced",
+	Cause: "A meter was deactivated and created again, and subscriptions have a price only on the old one."})
+
+// withoutAmount returns a case that is due, although no usage is known to wait.
+func withoutAmount(p problem.Case) problem.Case {
+	p.Unbilled = false
+	return p.As(problem.Ticket)
+}
 
 // Doubled returns a problem for each of the first customers who have got a second subscription or price on one meter,
 // and one note for each kind that needs no answer. It leaves out what somebody has dismissed.
@@ -33,9 +48,9 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []problem
 		all = append(all, DoubledWarning(s.Lane, o))
 	}
 	if rest := len(doubled) - doubledNamed; rest > 0 {
-		p := problem.New(DoubledCode, problem.Bad, "settle the customers that are named, and the next ones will be",
+		p := Doubling.New("settle the customers that are named, and the next ones will be",
 			"%d customers have two subscriptions or prices on one meter, and only %d are named", len(doubled), doubledNamed)
-		all = append(all, p.In(s.Lane))
+		all = append(all, withoutAmount(p).In(s.Lane))
 	}
 	notes := map[periods.SpareReason]int{} // where each is in all
 	for _, o := range overlaps {
@@ -56,21 +71,17 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 	dismiss := fmt.Sprintf("weir usage settle --why %s --customer %s --dismiss", TwoSubscriptions, sanitize.Argument(o.Customer))
 	subject := problem.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
 	if o.OnePlan {
-		p := problem.New(DoubledCode, problem.Info,
+		p := Doubling.New(
 			"if that is your plan, run `"+dismiss+" --all-customers` once, and weir accepts such invoices; otherwise remove one price",
 			"customer %s has two prices for %s in one subscription, and each bills all of the usage",
 			o.Customer, strings.Join(o.Meters, ", "))
 		p.Subject = subject
-		return p
+		return p.As(problem.Note)
 	}
 	if !o.NeedsAnswer() {
 		p := spareNote(o, dismiss)
 		p.Subject = subject
-		return p
-	}
-	level := problem.Warn
-	if slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return !d.None() }) {
-		level = problem.Bad
+		return p.As(problem.Note)
 	}
 	has := "the subscriptions " + strings.Join(o.Subscriptions, " and ")
 	if o.Contracts {
@@ -79,26 +90,35 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 	if len(o.Subscriptions) == 1 {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
-	p := problem.New(DoubledCode, level,
+	p := Doubling.New(
 		DoubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
 		"customer %s has %s for %s, so it would pay twice for the same usage%s",
 		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
 	p.Subject = subject
 	p.Since = &o.Since
 	p.By = &o.Ends
-	return p
+	p.Offer(problem.Decision{Args: problem.Args{"customer": o.Customer}})
+	if i := slices.IndexFunc(o.Doubled, func(d periods.Doubled) bool { return !d.Waiting.IsZero() }); i >= 0 {
+		p.Meter = o.Doubled[i].Meter
+		p.Amount = o.Doubled[i].Waiting.String()
+		return p
+	}
+	if slices.ContainsFunc(o.Doubled, func(d periods.Doubled) bool { return !d.None() }) {
+		return withoutAmount(p)
+	}
+	return p.As(problem.Warning)
 }
 
 // spareNote describes an overlap with a subscription that is unpaid, or that runs out by itself.
 func spareNote(o periods.Overlap, dismiss string) problem.Case {
 	meters := strings.Join(o.Meters, ", ")
 	if o.Spare.Why == periods.Unpaid {
-		return problem.New(DoubledCode, problem.Info,
+		return Doubling.New(
 			"cancel the unpaid one, "+o.Spare.Subscription+", in Stripe without `invoice_now`, and don't finalize its drafts: "+
 				"if it is paid again, both bill the same usage",
 			"customer %s has an unpaid subscription for %s beside another, which gets all of the usage", o.Customer, meters)
 	}
-	return problem.New(DoubledCode, problem.Info,
+	return Doubling.New(
 		"nothing, unless both are meant to bill that usage; then say so before it ends: `"+dismiss+"`",
 		"customer %s has a subscription for %s that is ending, %s, beside a newer one; once it has ended, only the newer one "+
 			"bills the usage since its start%s", o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
@@ -168,7 +188,7 @@ func Replaced(s periods.State) (all []problem.Case) {
 		if r.Customers > 1 {
 			whom = fmt.Sprintf("%d customers, such as %s, have", r.Customers, strings.Join(r.First, ", "))
 		}
-		p := problem.New("payers.meter_replaced", problem.Bad,
+		p := meterReplaced.New(
 			"create a price on the meter "+r.NewID+", add it to each of these subscriptions, and remove the old price only "+
 				"after the period's invoice; weir then names what that invoice lacks, and `weir invoices carry` bills it on the next",
 			"the meter of %s was deactivated and created again, but %s a price only on the old one, which bills no new usage",
@@ -180,7 +200,8 @@ func Replaced(s periods.State) (all []problem.Case) {
 		if amount := r.Sent.Add(r.Waiting); amount.IsPositive() {
 			p.Text += fmt.Sprintf("; so far, the running period lacks %s", amount)
 			p.Amount = amount.String()
-			p.Unbilled = true
+		} else {
+			p = withoutAmount(p)
 		}
 		p.Since = &r.Since
 		p.By = &r.Ends
