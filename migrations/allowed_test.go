@@ -16,7 +16,7 @@ func TestWhatTheFirstReleaseAllowed(t *testing.T) {
 	}
 	_, breaks, _ := strings.Cut(string(page), "### What doesn't work as in 0.1.0")
 	then, db := pgtest.New(t), pgtest.Migrated(t)
-	upTo(t, then, 2)
+	pgtest.UpTo(t, then.URL(), 2)
 	grants := []string{`GRANT USAGE ON SCHEMA weir TO %s`, `GRANT SELECT, INSERT, DELETE ON weir.outbox, weir.deliveries, weir.inbox TO %s`}
 	producers := map[*pgtest.DB]string{then: role(t, then, grants...), db: role(t, db, grants...)}
 	const longID = `message_id = (SELECT left(string_agg(md5(n::text), ''), 2000) FROM generate_series(1, 63) n)`

@@ -64,11 +64,8 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 		return all
 	}
 	got := hear()
-	for one[bool](t, db, `SELECT to_regproc('weir.check_outbox') IS NOT NULL`) {
-		if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
-			t.Fatal(err)
-		}
-	}
+	db = pgtest.AtVersion(t, 47)                              // the last with those constraints
+	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`) // it would quarantine these empty payloads
 	for i, want := range hear() {
 		if got[i] != want {
 			t.Errorf("%s:\n got %v\nwant %v", statements[i/2], got[i], want)

@@ -1,12 +1,9 @@
 package migrations_test
 
 import (
-	"os"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/stdlib"
-	"github.com/pressly/goose/v3"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
@@ -48,8 +45,7 @@ SELECT format('%s.%s is in an index, and COLLATE %s', a.attrelid::regclass, a.at
 // catalog, and builds its indexes beside the work.
 func TestCollationOfFilledTables(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.New(t)
-	upTo(t, db, 6)
+	db := pgtest.AtVersion(t, 6)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, order_key)
 		SELECT 't', g::text, 'test', '1', '{}', 'k' || g FROM generate_series(1, 100) g`)
 	db.Exec(t, `INSERT INTO weir.inbox (consumer, message_id) SELECT 'c', g::text FROM generate_series(1, 100) g`)
@@ -84,8 +80,7 @@ func TestCollationOfFilledTables(t *testing.T) {
 // others of its claim, or of its list.
 func TestRowsOlderThanTheirChecks(t *testing.T) {
 	pgtest.Long(t)
-	db := pgtest.New(t)
-	upTo(t, db, 3)
+	db := pgtest.AtVersion(t, 3)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, traceparent)
 		SELECT 't', g::text, 'test', '1', '{}', CASE g WHEN 1 THEN repeat('x', 100000) WHEN 2 THEN E'a\nb' ELSE 'fine' END FROM generate_series(1, 5) g`)
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
@@ -102,20 +97,5 @@ func TestRowsOlderThanTheirChecks(t *testing.T) {
 	}
 	if left := one[string](t, db, `SELECT coalesce(string_agg(conname, ' '), '') FROM pg_constraint WHERE NOT convalidated AND conrelid IN ('weir.outbox'::regclass, 'weir.deliveries'::regclass)`); left != "" {
 		t.Errorf("nobody knows whether rows keep to %s", left)
-	}
-}
-
-// upTo brings an empty database to an earlier version.
-func upTo(t *testing.T, db *pgtest.DB, version int64) {
-	t.Helper()
-	db.Exec(t, `CREATE SCHEMA weir`)
-	pool := stdlib.OpenDBFromPool(db.Pool())
-	defer pool.Close()
-	provider, err := goose.NewProvider(goose.DialectPostgres, pool, os.DirFS("history"), goose.WithTableName("weir.migrations"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := provider.UpTo(t.Context(), version); err != nil {
-		t.Fatal(err)
 	}
 }

@@ -13,8 +13,7 @@ import (
 func TestDependentsAreNamedBeforeTheFirstStep(t *testing.T) {
 	pgtest.LongCore(t)
 	t.Parallel()
-	db := pgtest.New(t)
-	upTo(t, db, 2)
+	db := pgtest.AtVersion(t, 2)
 	db.Exec(t, `
 CREATE VIEW public."it's open" AS SELECT id, exporter FROM weir.deliveries;
 CREATE MATERIALIZED VIEW public.above AS SELECT count(*) FROM public."it's open";
@@ -73,8 +72,7 @@ DROP PUBLICATION reports`)
 func TestOldOperationsBecomeActs(t *testing.T) {
 	pgtest.LongCore(t)
 	t.Parallel()
-	db := pgtest.New(t)
-	upTo(t, db, 2)
+	db := pgtest.AtVersion(t, 2)
 	db.Exec(t, `
 INSERT INTO weir.operations (at, actor, action, item_id, from_state, to_state, reason)
 VALUES ('2026-01-01 10:00:00Z', 'ann', 'abandon', 1, 'rejected', 'rejected', 'gone'),

@@ -1,7 +1,6 @@
 package migrations_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/home"
@@ -12,14 +11,8 @@ import (
 // A lane that has sent live items before the upgrade keeps its destination, also before it sends the next one.
 func TestUpgradeRecordsDestinations(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.Migrated(t)
+	db := pgtest.AtVersion(t, 37)
 	url := pgtest.Pooled(t, db.URL())
-	steps := status(t, url)
-	for range len(steps) - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "old_items" }) {
-		if err := migrations.Down(t.Context(), url); err != nil {
-			t.Fatal(err)
-		}
-	}
 	db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 VALUES ('t', 'r', 'running', 'live', '1', '{}'), ('t', 'r', 'stopped', 'live', '1', '{}'),

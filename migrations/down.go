@@ -2,10 +2,10 @@ package migrations
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pressly/goose/v3"
@@ -13,37 +13,81 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Down reverts the newest migration of the database at url. The data of its tables is lost.
+// Down reverts the newest migration of the database at url, as [DownTo] does.
+func Down(ctx context.Context, url string) error { return DownTo(ctx, url, Previous) }
+
+// Previous stands for the version before a database's newest migration.
+const Previous = -1
+
+// ErrIrreversible is in the error of a rollback to a schema that is older than that of release 0.11.0.
+var ErrIrreversible = fmt.Errorf("the migrations up to %d can't be undone", lastWithoutRoutes)
+
+// DownTo reverts the migrations after version, the newest first. The data of their tables is lost.
 //
-// It reverts one that is newer than release 0.11.0 only while no relay runs, or else returns [ErrRelaysRun], and only if
-// no item that has gone to Stripe's stream may be sent again. It first unpacks all packed items.
-func Down(ctx context.Context, url string) error {
+// It returns [ErrIrreversible] for a version below 118, and [ErrRelaysRun] while a relay runs. It also refuses while an
+// item that has gone to Stripe's stream may be sent again. It first unpacks all packed items.
+func DownTo(ctx context.Context, url string, version int64) error {
 	return with(ctx, url, Options{}.withDefaults(), func(s session) error {
-		if ever, err := migrated(ctx, s); !ever {
+		undone, err := toUndo(ctx, s, version)
+		if len(undone) == 0 {
 			return err
 		}
-		if _, err := s.db.ExecContext(ctx, refuseDowngradeSQL); err != nil {
-			return err
+		version = undone[len(undone)-1].Version - 1 // a retry must not begin from another version
+		for _, m := range undone {
+			if err := undo(ctx, s, m.Version); err != nil {
+				return err
+			}
 		}
-		if err := refuseStreamed(ctx, s); err != nil {
-			return err
-		}
-		if err := unpackAll(ctx, s); err != nil {
-			return err
-		}
-		var known string
-		if err := s.QueryRow(ctx, objectsSQL).Scan(&known); err != nil {
-			return err
-		}
-		_, err := s.goose.Down(ctx)
-		if errors.Is(err, goose.ErrNoNextVersion) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		return undefault(ctx, s, known) // reverting may create objects again
+		return nil
 	})
+}
+
+// toUndo returns the applied migrations after version, the newest first.
+func toUndo(ctx context.Context, s session, version int64) (undone []*goose.Source, _ error) {
+	if ever, err := migrated(ctx, s); !ever {
+		return nil, err
+	}
+	newest, err := fetch.Value[int64](ctx, s, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
+	if newest == 0 || err != nil {
+		return nil, err
+	}
+	if version == Previous {
+		version = newest - 1
+	}
+	if version < lastWithoutRoutes {
+		return nil, fmt.Errorf("%w: weir would forget what it has billed. The oldest release to roll back to is 0.11.0, "+
+			"with --to %d. To remove weir, run weir migrate remove", ErrIrreversible, lastWithoutRoutes)
+	}
+	if newest > Latest() {
+		return nil, fmt.Errorf("the schema has version %d, which this program doesn't know: use the release that applied it", newest)
+	}
+	for _, m := range slices.Backward(s.goose.ListSources()) {
+		if m.Version > version && m.Version <= newest {
+			undone = append(undone, m)
+		}
+	}
+	return undone, nil
+}
+
+// undo reverts one migration. Each step checks again, since a relay may start between two.
+func undo(ctx context.Context, s session, number int64) error {
+	if _, err := s.db.ExecContext(ctx, refuseDowngradeSQL); err != nil {
+		return err
+	}
+	if err := refuseStreamed(ctx, s); err != nil {
+		return err
+	}
+	if err := unpackAll(ctx, s); err != nil {
+		return err
+	}
+	var known string
+	if err := s.QueryRow(ctx, objectsSQL).Scan(&known); err != nil {
+		return err
+	}
+	if _, err := s.goose.DownTo(ctx, number-1); err != nil {
+		return err
+	}
+	return undefault(ctx, s, known) // reverting may create objects again
 }
 
 const storesRoutesSQL = `
@@ -98,36 +142,65 @@ func unpackAll(ctx context.Context, db Queryer) error {
 // forgetPositionSQL makes the next relay begin with a new slot: an earlier release can't read what packing has announced.
 const forgetPositionSQL = `DELETE FROM weir.checkpoints WHERE EXISTS (SELECT FROM weir.packed_identities) RETURNING slot`
 
-var dropsTables = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.[^;]+);`)
+// Rollback is what DownTo would do.
+type Rollback struct {
+	Migrations []Version `json:"migrations"`        // the newest first
+	Deletes    []string  `json:"deletes,omitempty"` // their tables that have rows
+	Unpacks    int64     `json:"unpacks"`           // the number of packed items
+}
 
-// Deletes returns the tables with rows that reverting a migration would drop.
-func Deletes(ctx context.Context, url string, number int64) (filled []string, err error) {
+var dropsTable = regexp.MustCompile(`(?m)^DROP TABLE (?:IF EXISTS )?(weir\.\w+);`)
+
+// PreviewDown returns what DownTo would do, or the error with which it would refuse the version. It writes nothing.
+func PreviewDown(ctx context.Context, url string, version int64) (r Rollback, err error) {
+	r.Migrations = []Version{}
 	err = with(ctx, url, nil, func(s session) error {
-		for _, file := range s.goose.ListSources() {
-			if file.Version != number {
-				continue
-			}
-			text, err := fs.ReadFile(history(), file.Path)
+		undone, err := toUndo(ctx, s, version)
+		if len(undone) == 0 {
+			return err
+		}
+		for _, m := range undone {
+			r.Migrations = append(r.Migrations, Version{Number: m.Version, Name: name(m.Path), Applied: true})
+			filled, err := filledTables(ctx, s, m.Path)
 			if err != nil {
 				return err
 			}
-			_, down, _ := strings.Cut(string(text), "-- +goose Down")
-			for _, drop := range dropsTables.FindAllStringSubmatch(down, -1) {
-				for table := range strings.SplitSeq(drop[1], ", ") {
-					var has bool
-					if err = s.QueryRow(ctx, `SELECT pg_catalog.to_regclass($1) IS NOT NULL`, table).Scan(&has); err == nil && has {
-						err = s.QueryRow(ctx, `SELECT EXISTS (SELECT FROM `+table+`)`).Scan(&has)
-					}
-					if err != nil {
-						return err
-					}
-					if has {
-						filled = append(filled, table)
-					}
-				}
-			}
+			r.Deletes = append(r.Deletes, filled...)
 		}
-		return nil
+		r.Unpacks, err = countIn(ctx, s, "weir.packs", `SELECT coalesce(sum(items), 0) FROM weir.packs`)
+		return err
 	})
-	return filled, err
+	return r, err
+}
+
+// filledTables returns the tables with rows that reverting a migration's file would drop.
+func filledTables(ctx context.Context, db Queryer, file string) (filled []string, _ error) {
+	text, err := fs.ReadFile(history(), file)
+	if err != nil {
+		return nil, err
+	}
+	_, down, _ := strings.Cut(string(text), "-- +goose Down")
+	for _, drop := range dropsTable.FindAllStringSubmatch(down, -1) {
+		table := drop[1]
+		if strings.HasPrefix(table, "weir.pack") { // unpacking has left them no item
+			continue
+		}
+		rows, err := countIn(ctx, db, table, `SELECT count(*) FROM (SELECT FROM `+table+` LIMIT 1) first`)
+		if err != nil {
+			return nil, err
+		}
+		if rows > 0 {
+			filled = append(filled, table)
+		}
+	}
+	return filled, nil
+}
+
+// countIn returns the number that a query finds in a table, or 0 if there is no such table.
+func countIn(ctx context.Context, db Queryer, table, sql string) (int64, error) {
+	step := "read " + table
+	if exists, err := fetch.Value[bool](ctx, db, step, `SELECT to_regclass($1) IS NOT NULL`, table); !exists || err != nil {
+		return 0, err
+	}
+	return fetch.Value[int64](ctx, db, step, sql)
 }

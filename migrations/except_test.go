@@ -84,11 +84,7 @@ func (e *exceptTest) migrateAsPrinted() string {
 // downTo reverts migrations until the database is at version.
 func (e *exceptTest) downTo(version int64) {
 	e.t.Helper()
-	for range migrations.Latest() - version {
-		if err := migrations.Down(e.t.Context(), e.db.URL()); err != nil {
-			e.t.Fatal(err)
-		}
-	}
+	succeeds(e.t, migrations.DownTo(e.t.Context(), e.db.URL(), version))
 }
 
 // After the printed steps, the publication is as it was, but for weir's tables. Its subscriber sees nothing of weir's
@@ -121,7 +117,7 @@ func TestInstallBesideExceptions(t *testing.T) {
 func TestUpgradeBesideExceptions(t *testing.T) {
 	e := newExceptTest(t)
 	e.migrateAsPrinted()
-	const addsTable = 99 // weir.lane_controls
+	const addsTable = 140 // weir.packs
 	e.downTo(addsTable - 1)
 	e.migrateAsPrinted()
 

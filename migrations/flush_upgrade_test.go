@@ -12,8 +12,7 @@ import (
 func TestOnlyRelaysMaySeeWhatAFlushWaitsFor(t *testing.T) {
 	pgtest.Long(t)
 	const relay, producer = "pg_monitor", "pg_signal_backend" // roles that every server has
-	db := pgtest.New(t)
-	upTo(t, db, 117)
+	db := pgtest.AtVersion(t, 117)
 	db.Exec(t, `GRANT INSERT ON weir.windows TO `+relay+`; GRANT INSERT (tenant_key) ON weir.flushes TO `+producer)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
 	for role, want := range map[string]bool{relay: true, producer: false} {

@@ -1,7 +1,6 @@
 package migrations_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -13,16 +12,7 @@ import (
 func TestHomeOfALongExistingOutbox(t *testing.T) {
 	pgtest.LongCore(t)
 	for _, claimed := range []bool{false, true} {
-		db := pgtest.New(t)
-		if err := migrations.Up(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
-			t.Fatal(err)
-		}
-		steps := status(t, pgtest.Pooled(t, db.URL()))
-		for range len(steps) - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "home" }) {
-			if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
-				t.Fatal(err)
-			}
-		}
+		db := pgtest.AtVersion(t, 4)
 		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'r', 'test', '1', '{}')`)
 		if claimed {
 			db.Exec(t, `UPDATE weir.deliveries SET state = 'leased', from_state = 'pending', lease_token = 1, attempts = 1, lease_owner = 'w', lease_expires_at = now(), first_attempt_at = now()`)

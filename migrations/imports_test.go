@@ -11,8 +11,7 @@ import (
 func TestImportedNamesAreRemembered(t *testing.T) {
 	pgtest.LongCore(t)
 	t.Parallel()
-	db := pgtest.New(t)
-	upTo(t, db, 37)
+	db := pgtest.AtVersion(t, 37)
 	db.Exec(t, `SELECT weir.record_usage('t', 'm', 1, id, now(), source => source)
 		FROM unnest('{import/out/Dec.csv.gz,import/Dec.csv.gz,import/dec.tsv,import/eu/march,api}'::text[]) source, unnest('{line 2,line 3}'::text[]) id`)
 	if err := migrations.Up(t.Context(), db.URL()); err != nil {

@@ -156,8 +156,7 @@ ALTER TABLE weir.deliveries ENABLE TRIGGER transition`
 // Two items at rest may have one identity. The upgrade keeps both.
 func TestUpgradeWithTwins(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.New(t)
-	upTo(t, db, 62)
+	db := pgtest.AtVersion(t, 62)
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 	conn := snapshot(t, db, "REPEATABLE READ")
 	db.Exec(t, usage("a", "1")+";"+acceptAll)
@@ -179,8 +178,7 @@ func TestUpgradeWithTwins(t *testing.T) {
 // The items of release 0.1.0 have no hash. The upgrade gives them one, over several steps, and changes nothing else.
 func TestUpgradeHashesOldItems(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.New(t)
-	upTo(t, db, 130)
+	db := pgtest.AtVersion(t, 130)
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`)
 	db.Exec(t, usage("a", "1")+`;
 		INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) SELECT 't', n, 'test', '{}' FROM generate_series(1, 10010) n`)

@@ -31,7 +31,7 @@ import (
 //go:embed history/*.sql
 var embedded embed.FS
 
-// history returns the numbered migrations.
+// history returns the numbered migrations. Those up to lastWithoutRoutes have no downward part.
 func history() fs.FS {
 	folder, err := fs.Sub(embedded, "history")
 	if err != nil {

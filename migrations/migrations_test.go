@@ -3,6 +3,7 @@ package migrations_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -37,12 +38,15 @@ func TestUpDownUp(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	all := len(status(t, pgtest.Pooled(t, db.URL())))
-	down := func(steps int) func(context.Context, string) error {
-		return func(ctx context.Context, url string) (err error) {
-			for range steps {
-				err = errors.Join(err, migrations.Down(ctx, url))
+	downTo := func(version int64) func(context.Context, string) error {
+		return func(ctx context.Context, url string) error { return migrations.DownTo(ctx, url, version) }
+	}
+	refused := func(down func(context.Context, string) error) func(context.Context, string) error {
+		return func(ctx context.Context, url string) error {
+			if err := down(ctx, url); !errors.Is(err, migrations.ErrIrreversible) {
+				return fmt.Errorf("want a refusal, got %v", err)
 			}
-			return err
+			return nil
 		}
 	}
 	for _, step := range []struct {
@@ -57,8 +61,10 @@ func TestUpDownUp(t *testing.T) {
 		{"up from there", migrations.Up, all},
 		{"down", migrations.Down, all - 1},
 		{"down again", migrations.Down, all - 2},
-		{"down to nothing", down(all - 2), 0},
-		{"down from nothing", migrations.Down, 0},
+		{"down too far", refused(downTo(withoutRoutes - 1)), all - 2},
+		{"down to a newer version", downTo(int64(all)), all - 2},
+		{"down to the oldest", downTo(withoutRoutes), withoutRoutes},
+		{"down from there", refused(migrations.Down), withoutRoutes},
 		{"up after down", migrations.Up, all},
 	} {
 		if err := step.do(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
@@ -77,25 +83,6 @@ func TestStatusWritesNothing(t *testing.T) {
 	status(t, pgtest.Pooled(t, db.URL()))
 	if one[bool](t, db, `SELECT to_regnamespace('weir') IS NOT NULL`) {
 		t.Error("Status has created the schema")
-	}
-}
-
-func TestDownLeavesNothing(t *testing.T) {
-	pgtest.LongCore(t)
-	db := pgtest.Migrated(t)
-	for range migrations.Latest() {
-		if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
-			t.Fatal(err)
-		}
-	}
-	left := one[[]string](t, db, `
-		SELECT coalesce(array_agg(name), '{}')
-		  FROM (SELECT relname FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'v', 'S', 'i')
-		         UNION ALL SELECT proname FROM pg_proc WHERE pronamespace = 'weir'::regnamespace
-		         UNION ALL SELECT pubname FROM pg_publication) found (name)
-		 WHERE name NOT LIKE 'migrations%'`)
-	if len(left) != 0 {
-		t.Errorf("Down has left %v", left)
 	}
 }
 

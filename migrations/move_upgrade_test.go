@@ -33,8 +33,7 @@ func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
 		"forgotten_mark": {marks, forget, rewind + emit, "0 items, restarted"},
 		"no_restart":     {drops, forget + emit, emit, "6 items"},
 	}
-	db := pgtest.New(t)
-	upTo(t, db, 106)
+	db := pgtest.AtVersion(t, 106)
 	run := func(table, sql string) { db.Exec(t, "SELECT;"+strings.ReplaceAll(sql, "$t", table)) }
 	var entries []string
 	for table, c := range cases {
@@ -75,8 +74,7 @@ func TestEveryFormOfOutboxTableMovesAfterTheUpgrade(t *testing.T) {
 		"marked":    {key: "text DEFAULT random()", settings: `"pending": "sent IS NULL", "set": "sent = true", "order_by": "created_at"`},
 	}
 	for _, release := range []int64{97, 106} {
-		db := pgtest.New(t)
-		upTo(t, db, release)
+		db := pgtest.AtVersion(t, release)
 		var entries []string
 		for table, form := range forms {
 			db.Exec(t, `CREATE TABLE public.`+table+` (id `+form.key+` PRIMARY KEY, sent bool, created_at timestamptz DEFAULT now())`)
@@ -101,8 +99,7 @@ func TestEveryFormOfOutboxTableMovesAfterTheUpgrade(t *testing.T) {
 // A relay's role has the grants of release 0.8.0, and nobody has run weir migrate roles since.
 func TestRoleThatCouldMoveMayUseEachWayAfterTheUpgrade(t *testing.T) {
 	pgtest.Long(t)
-	db := pgtest.New(t)
-	upTo(t, db, 106)
+	db := pgtest.AtVersion(t, 106)
 	db.Exec(t, `GRANT EXECUTE ON FUNCTION weir.move_next TO pg_monitor`)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
 	const allowed = `SELECT count(*) FROM unnest('{usual,searched,announced,listed}'::text[]) way

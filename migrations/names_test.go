@@ -17,8 +17,7 @@ func TestBillsAboutAMistypedMeter(t *testing.T) {
 		t.Fatal(err)
 	}
 	query := regexp.MustCompile(`SELECT [^;]*weir\.bills[^;]*`).FindString(string(page))
-	db := pgtest.New(t)
-	upTo(t, db, 62)
+	db := pgtest.AtVersion(t, 62)
 	job := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`, `GRANT EXECUTE ON FUNCTION weir.bills TO %s`)
 	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)

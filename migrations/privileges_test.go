@@ -274,15 +274,10 @@ func (a acting) BeginTx(ctx context.Context, options pgx.TxOptions) (pgx.Tx, err
 // Who could insert every column before keeps those that are a producer's.
 func TestProducersKeepTheirGrants(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.Migrated(t)
-	for one[bool](t, db, `SELECT to_regproc('weir.follow') IS NOT NULL`) {
-		if err := migrations.Down(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
-			t.Fatal(err)
-		}
-	}
+	db := pgtest.AtVersion(t, 3)
 	producer := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`, `GRANT INSERT, SELECT (id, identity, payload) ON weir.outbox TO %s`)
 	db.Exec(t, outbox("subject_ref = 'before'"))
-	if err := migrations.Up(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
+	if err := pgtest.Migrate(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
 		t.Fatal(err)
 	}
 	for _, statement := range []string{

@@ -27,8 +27,7 @@ func TestItemsWithoutACreationTimeAfterTheUpgrade(t *testing.T) {
 		"raised_behind":   {behind, raised, setBack, "quarantined quarantined"},
 		"raised_new_rows": {"now()", raised, restart + `UPDATE public.$t SET payload = '{"n": 1}' WHERE id = 2`, "quarantined pending"},
 	}
-	db := pgtest.New(t)
-	upTo(t, db, 114)
+	db := pgtest.AtVersion(t, 114)
 	run := func(table, sql string) { db.Exec(t, strings.ReplaceAll(sql, "$t", table)) }
 	var first, second []string
 	for table, c := range cases {

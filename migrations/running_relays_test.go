@@ -34,9 +34,7 @@ func schemaVersion(t *testing.T, db *pgtest.DB) int64 {
 func released(t *testing.T) *pgtest.DB {
 	t.Helper()
 	db := pgtest.Migrated(t)
-	for range migrations.Latest() - withoutRoutes {
-		succeeds(t, migrations.Down(t.Context(), db.URL()))
-	}
+	succeeds(t, migrations.DownTo(t.Context(), db.URL(), withoutRoutes))
 	return db
 }
 
@@ -92,9 +90,7 @@ func TestRestartDoesNotEndARelay(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	url := pgtest.Installed(t, nil).URL("postgres")
-	for range migrations.Latest() - withoutRoutes {
-		succeeds(t, migrations.Down(t.Context(), url))
-	}
+	succeeds(t, migrations.DownTo(t.Context(), url, withoutRoutes))
 	_, err := pgtest.OpenUnpooled(t, url).Exec(t.Context(), `
 INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
 VALUES ('a', '0.11.0', now(), pg_postmaster_start_time() - interval '1 second', '{"stripe": {"takeover": {"lock": 7}}}')`)
@@ -139,8 +135,7 @@ UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_token = 1
 		{2, leaseSQL, "host:7"},
 		{37, `INSERT INTO weir.relays VALUES ('host:7', '0.2.0', now(), now(), '{}')`, "host:7 (version 0.2.0)"},
 	} {
-		db := pgtest.New(t)
-		upTo(t, db, release.schema)
+		db := pgtest.AtVersion(t, release.schema)
 		db.Exec(t, release.runs)
 		refusedFor(t, migrations.Up(t.Context(), db.URL()), release.name)
 		for _, script := range []migrations.Script{{}, {From: release.schema}, {From: release.schema, SingleTransaction: true}} {
@@ -160,8 +155,7 @@ UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_token = 1
 func TestStreamOfTheFirstReleaseStopsTheUpgrade(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	db := pgtest.New(t)
-	upTo(t, db, 2)
+	db := pgtest.AtVersion(t, 2)
 	db.Exec(t, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, db.Name())
 	db.Exec(t, `INSERT INTO weir.checkpoints VALUES ($1, '1', 1, pg_current_wal_lsn(), '{}')`, db.Name())
 	succeeds(t, migrations.CheckRelays(t.Context(), db.URL()))
@@ -225,8 +219,6 @@ UPDATE weir.deliveries
 		db.Exec(t, `UPDATE weir.deliveries SET from_state = state, `+next+` WHERE id = 1`)
 	}
 
-	for range migrations.Latest() - withoutRoutes {
-		succeeds(t, migrations.Down(t.Context(), db.URL()))
-	}
+	succeeds(t, migrations.DownTo(t.Context(), db.URL(), withoutRoutes))
 	db.Exec(t, oldJoinSQL, "old", `{}`)
 }

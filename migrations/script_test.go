@@ -73,7 +73,7 @@ func TestScriptInstallsAndUpgrades(t *testing.T) {
 			t.Parallel()
 			db := pgtest.New(t)
 			if script.From > 0 {
-				upTo(t, db, script.From)
+				pgtest.UpTo(t, db.URL(), script.From)
 				db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 					VALUES ('t', 'r', 'test', '1', '{}')`)
 				later, _ := migrations.Script{From: script.From + 1}.SQL()

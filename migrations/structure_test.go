@@ -43,8 +43,7 @@ func TestStructuresOfReleasesWorkAfterUp(t *testing.T) {
 
 func revived(t *testing.T, version int64) {
 	const attaches, guards = 37, 47
-	original := pgtest.New(t)
-	upTo(t, original, version)
+	original := pgtest.AtVersion(t, version)
 	if version >= attaches {
 		original.Exec(t, attachedSQL)
 	}

@@ -32,8 +32,8 @@ UPDATE weir.home SET written_at = now(), destinations = '{
     "embedded": [{"place": {"url": "hooks.example/services/HUSH1"}, "mode": "live"}],
     "queue": [{"type": "rabbitmq", "place": {"url": "rabbit.example/vhost", "exchange": ""}, "mode": "live"}],
     "stripe": [{"place": {"url": "https://api.stripe.com/"}, "mode": "live"}]}';
-INSERT INTO weir.relays (owner, version, started_at, lanes)
-VALUES ('b', 'v', now(), '{"events": {"type": "webhook", "place": {"url": "hooks.example/services/HUSH2"},
+INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
+VALUES ('b', 'v', now(), now() - interval '3 minutes', '{"events": {"type": "webhook", "place": {"url": "hooks.example/services/HUSH2"},
         "aside": "its url is hooks.example/services/HUSH1, and here it is hooks.example/services/HUSH2"}}');
 INSERT INTO weir.reports (started_at, owner, report) VALUES (now(), 'b', '{"error": "here it is hooks.example/services/HUSH2"}');
 INSERT INTO weir.events (kind, text, by)

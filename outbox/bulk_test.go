@@ -4,11 +4,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"os"
 	"testing"
-
-	"github.com/jackc/pgx/v5/stdlib"
-	"github.com/pressly/goose/v3"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
@@ -32,18 +28,7 @@ func TestBulkIntoASmallOutbox(t *testing.T) {
 // earlierSchema returns a database with the schema of release 0.12.0.
 func earlierSchema(t *testing.T) *pgtest.DB {
 	pgtest.Long(t)
-	db := pgtest.New(t)
-	db.Exec(t, `CREATE SCHEMA weir`)
-	pool := stdlib.OpenDBFromPool(db.Pool())
-	defer pool.Close()
-	provider, err := goose.NewProvider(goose.DialectPostgres, pool, os.DirFS("../migrations/history"), goose.WithTableName("weir.migrations"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := provider.UpTo(t.Context(), 130); err != nil {
-		t.Fatal(err)
-	}
-	return db
+	return pgtest.AtVersion(t, 130)
 }
 
 func bulkIntoASmallOutbox(t *testing.T, db *pgtest.DB, smallCallsScan bool) {

@@ -256,10 +256,3 @@ $$;
 
 -- What the relay's slot reads. Only what it takes to wake a lane and to keep the counts.
 CREATE PUBLICATION weir FOR TABLE weir.deliveries (id, exporter, state, from_state, next_attempt_at, lease_expires_at);
-
--- +goose Down
-DROP PUBLICATION weir;
-DROP FUNCTION weir.enqueue, weir.identity;
-DROP VIEW weir.items;
-DROP TABLE weir.inbox, weir.operations, weir.checkpoints, weir.deliveries, weir.outbox;
-DROP FUNCTION weir.stage, weir.refuse_update, weir.refuse_transition;

@@ -87,7 +87,3 @@ CREATE TABLE weir.reconcilers (
 
     CONSTRAINT reconcilers_reads_check CHECK (reads >= 0)
 );
-
--- +goose Down
-DROP TABLE weir.reconcilers, weir.suspects, weir.drifts, weir.buckets;
-DROP INDEX weir.deliveries_awaiting_idx;

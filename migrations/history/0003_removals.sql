@@ -8,7 +8,3 @@ CREATE TABLE weir.removals (
     removed jsonb NOT NULL                                   -- {exporter: {state: items}}
 );
 ALTER PUBLICATION weir ADD TABLE weir.removals (id, removed);
-
--- +goose Down
-ALTER PUBLICATION weir DROP TABLE weir.removals;
-DROP TABLE weir.removals;

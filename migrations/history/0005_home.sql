@@ -27,6 +27,3 @@ SELECT s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()),
        (SELECT clock_timestamp() FROM (SELECT lease_token FROM weir.deliveries ORDER BY id LIMIT 1) first WHERE lease_token > 0)
   FROM pg_catalog.pg_control_system() s, pg_catalog.pg_database d
  WHERE d.datname = current_database();
-
--- +goose Down
-DROP TABLE weir.home;

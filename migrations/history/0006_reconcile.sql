@@ -129,12 +129,3 @@ CREATE TABLE weir.acknowledgements (
     CONSTRAINT acknowledgements_undone_check CHECK ((undone_at IS NULL) = (undone_by IS NULL)
                                                     AND (undone_at IS NULL) = (undo_reason IS NULL))
 );
-
--- +goose Down
-ALTER TABLE weir.reconcilers DROP COLUMN seen_until;
-DROP TABLE weir.awaiting, weir.proofs;
-DROP TABLE weir.acknowledgements;
-DROP TABLE weir.polls;
-DROP TRIGGER reported ON weir.deliveries;
-DROP FUNCTION weir.apply_reports;
-DROP INDEX weir.suspects_named_idx;

@@ -159,6 +159,3 @@ $$;
 -- +goose StatementEnd
 ALTER TABLE weir.deliveries VALIDATE CONSTRAINT deliveries_times_check;
 ALTER TABLE weir.outbox VALIDATE CONSTRAINT outbox_traceparent_check;
-
--- +goose Down
--- Nothing: the columns are what they were, and the older versions are as well served by this order.

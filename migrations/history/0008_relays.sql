@@ -11,6 +11,3 @@ CREATE TABLE weir.relays (
     CONSTRAINT relays_owner_check CHECK (length(owner) BETWEEN 1 AND 255),
     CONSTRAINT relays_lanes_check CHECK (jsonb_typeof(lanes) = 'object')
 );
-
--- +goose Down
-DROP TABLE weir.relays;

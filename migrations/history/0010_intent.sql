@@ -13,8 +13,3 @@ CREATE UNIQUE INDEX CONCURRENTLY outbox_payload_key ON weir.outbox (identity, sh
          THEN regexp_replace(payload::text COLLATE "C", '("(?:[^"\\]|\\.)*")|\.0+(?![0-9])|(\.[0-9]*[1-9])0+(?![0-9])', '\1\2', 'g')
          ELSE payload::text END, '\', '\\'), 'escape')));
 DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_intent_key;
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_intent_key;
-CREATE UNIQUE INDEX CONCURRENTLY outbox_intent_key ON weir.outbox (identity, jsonb_hash_extended(payload, 0));
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_payload_key;

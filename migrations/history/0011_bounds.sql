@@ -146,7 +146,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
--- The functions stay: they refuse nothing that an older relay would send.
-ALTER TABLE weir.outbox DROP CONSTRAINT IF EXISTS outbox_id_check;

@@ -14,18 +14,3 @@ ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_order_key_check TO outbox_order
 ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_source_check TO outbox_source_has_1_to_255_characters;
 ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_quarantine_reason_check TO outbox_quarantine_reason_is_a_lowercase_word;
 -- +goose StatementEnd
-
--- +goose Down
--- +goose StatementBegin
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_tenant_key_has_1_to_255_characters TO outbox_tenant_key_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_subject_kind_has_1_to_63_characters TO outbox_subject_kind_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_subject_ref_has_1_to_1024_characters TO outbox_subject_ref_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_exporter_is_a_lowercase_word TO outbox_exporter_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_destination_account_has_up_to_255_characters TO outbox_destination_account_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_mode_is_live_or_test TO outbox_mode_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_mapping_version_has_1_to_63_characters TO outbox_mapping_version_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_payload_is_an_object TO outbox_payload_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_order_key_has_1_to_255_characters TO outbox_order_key_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_source_has_1_to_255_characters TO outbox_source_check;
-ALTER TABLE weir.outbox RENAME CONSTRAINT outbox_quarantine_reason_is_a_lowercase_word TO outbox_quarantine_reason_check;
--- +goose StatementEnd

@@ -371,9 +371,3 @@ END
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC;
-
--- +goose Down
-DROP PROCEDURE weir.flush_usage;
-DROP FUNCTION weir.extend_usage, weir.trim_usage, weir.adopt_usage;
-DROP TABLE weir.flushes, weir.strays, weir.seen, weir.windows, weir.edges, weir.customers, weir.meters, weir.cursors, weir.usage_partitions, weir.usage;
-DROP FUNCTION weir.refuse_change;

@@ -115,7 +115,3 @@ END
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC;
-
--- +goose Down
-DROP FUNCTION weir.record_usage, weir.record_events;
-DROP TABLE weir.usage_memory, weir.usage_events;

@@ -66,12 +66,3 @@ END
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC;
-
--- +goose Down
-DROP FUNCTION weir.attach_usage, weir.detach_usage;
-ALTER TABLE weir.flushes DROP COLUMN xact;
-DELETE FROM weir.cursors WHERE source <> 'usage';
-ALTER TABLE weir.cursors
-    DROP CONSTRAINT cursors_since_check,
-    DROP CONSTRAINT cursors_source_is_a_lowercase_word,
-    DROP COLUMN since;

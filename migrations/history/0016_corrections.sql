@@ -8,7 +8,3 @@ CREATE INDEX CONCURRENTLY deliveries_duplicate_idx ON weir.deliveries (exporter,
 
 -- What the items of a window carried beyond what the provider has billed for them: so they add up to emitted + corrected.
 ALTER TABLE weir.windows ADD COLUMN IF NOT EXISTS corrected numeric NOT NULL DEFAULT 0;
-
--- +goose Down
-ALTER TABLE weir.windows DROP COLUMN IF EXISTS corrected;
-DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_duplicate_idx;

@@ -78,8 +78,3 @@ END
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.trim_windows FROM PUBLIC;
-
--- +goose Down
-DROP FUNCTION weir.trim_windows;
-DROP INDEX weir.windows_past_idx;
-DROP TABLE weir.past_windows;

@@ -4,6 +4,3 @@
 -- one needs it so.
 ALTER TABLE weir.relays ADD COLUMN meters jsonb NOT NULL DEFAULT '[]';
 ALTER TABLE weir.relays ADD CONSTRAINT relays_meters_check CHECK (jsonb_typeof(meters) = 'array');
-
--- +goose Down
-ALTER TABLE weir.relays DROP COLUMN meters;

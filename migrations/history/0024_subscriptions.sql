@@ -47,7 +47,3 @@ END
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.subscribe FROM PUBLIC;
-
--- +goose Down
-DROP FUNCTION weir.subscribe;
-DROP TABLE weir.staged_rows, weir.subscriptions;

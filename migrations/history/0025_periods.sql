@@ -9,7 +9,3 @@ ALTER TABLE weir.windows
     ADD COLUMN billed_at timestamptz,                        -- the timestamp of its latest item
     ADD COLUMN names     text[];                             -- the meter's dimensions when it was made
 UPDATE weir.windows SET billed_at = last_at WHERE revision > 0 AND aggregate IN ('max', 'unique');
-
--- +goose Down
-ALTER TABLE weir.cursors DROP COLUMN failure;
-ALTER TABLE weir.windows DROP COLUMN first_at, DROP COLUMN billed_at, DROP COLUMN names;

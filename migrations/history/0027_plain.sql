@@ -82,6 +82,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
--- The function stays: it decides as before.

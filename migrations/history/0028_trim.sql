@@ -86,6 +86,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
--- The function stays: the audit of an older relay knows what it has removed.

@@ -113,9 +113,3 @@ ALTER TABLE weir.operations ADD COLUMN IF NOT EXISTS act_id bigint;
 ALTER TABLE weir.operations ALTER act_id SET DEFAULT nullif(current_setting('weir.act', true), '')::bigint;
 DROP INDEX CONCURRENTLY IF EXISTS weir.operations_act_idx;
 CREATE INDEX CONCURRENTLY operations_act_idx ON weir.operations (act_id, item_id) WHERE act_id IS NOT NULL;
-
--- +goose Down
-DROP FUNCTION IF EXISTS weir.attend, weir.refresh_attention CASCADE;
-ALTER TABLE weir.operations DROP COLUMN IF EXISTS act_id;
-ALTER TABLE weir.proofs DROP COLUMN IF EXISTS from_state;
-DROP TABLE IF EXISTS weir.acts, weir.previews, weir.attention;

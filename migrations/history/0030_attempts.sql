@@ -68,8 +68,3 @@ $$;
 -- Only claims set lease_token, so settles don't even evaluate the condition.
 CREATE TRIGGER taken_over AFTER UPDATE OF lease_token ON weir.deliveries FOR EACH ROW
     WHEN (OLD.lease_owner IS NOT NULL) EXECUTE FUNCTION weir.note_takeover();
-
--- +goose Down
-DROP TRIGGER taken_over ON weir.deliveries;
-DROP FUNCTION weir.note_takeover;
-DROP TABLE weir.attempts;

@@ -66,7 +66,3 @@ CREATE TABLE weir.ledger (
 
 -- A person had an uncertain item sent again when the provider may have forgotten its identifier.
 ALTER TABLE weir.operations ADD COLUMN past_horizon boolean NOT NULL DEFAULT false;
-
--- +goose Down
-ALTER TABLE weir.operations DROP COLUMN past_horizon;
-DROP TABLE weir.ledger, weir.audits, weir.events, weir.rollups, weir.reports;

@@ -10,9 +10,3 @@ CREATE INDEX CONCURRENTLY windows_held_idx ON weir.windows (from_at) WHERE held 
 -- A hash depends on no locale. To change the column's collation would fail if somebody has a view of it.
 DROP INDEX CONCURRENTLY IF EXISTS weir.customers_customer_idx;
 CREATE INDEX CONCURRENTLY customers_customer_idx ON weir.customers (hashtext(customer));
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS weir.customers_customer_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.windows_held_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.operations_horizon_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.attention_uncertain_idx;

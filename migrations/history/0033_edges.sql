@@ -19,8 +19,3 @@ $$;
 REVOKE ALL ON FUNCTION weir.note_edge FROM PUBLIC;
 
 CREATE TRIGGER note AFTER INSERT OR UPDATE OR DELETE ON weir.edges FOR EACH ROW EXECUTE FUNCTION weir.note_edge();
-
--- +goose Down
-DROP TRIGGER note ON weir.edges;
-DROP FUNCTION weir.note_edge;
-ALTER TABLE weir.flushes DROP COLUMN edge;

@@ -15,7 +15,3 @@ $$;
 REVOKE ALL ON FUNCTION weir.note_edges FROM PUBLIC;
 
 CREATE TRIGGER note_all BEFORE TRUNCATE ON weir.edges EXECUTE FUNCTION weir.note_edges();
-
--- +goose Down
-DROP TRIGGER note_all ON weir.edges;
-DROP FUNCTION weir.note_edges;

@@ -48,19 +48,3 @@ UPDATE weir.home h
                     LIMIT 1) seen ON true
             WHERE sent.named OR seen.lane IS NOT NULL), '{}')
  WHERE h.absent IS NULL AND h.destinations = '{}';
-
--- +goose Down
-ALTER TABLE weir.home DROP COLUMN IF EXISTS absent, DROP COLUMN IF EXISTS destinations;
-ALTER TABLE weir.reconcilers DROP COLUMN IF EXISTS spent, DROP COLUMN IF EXISTS clearing_until;
-CREATE OR REPLACE TRIGGER transition AFTER UPDATE ON weir.deliveries FOR EACH ROW
-    WHEN (NEW.from_state IS DISTINCT FROM OLD.state
-          OR NEW.lease_token < OLD.lease_token
-          OR NEW.id <> OLD.id
-          OR NEW.exporter <> OLD.exporter
-          OR OLD.state || '>' || NEW.state NOT IN (
-             'pending>leased', 'leased>leased', 'leased>accepted', 'leased>pending', 'leased>uncertain',
-             'leased>rejected', 'leased>quarantined', 'accepted>confirmed', 'uncertain>accepted',
-             'uncertain>pending', 'uncertain>rejected', 'quarantined>pending', 'accepted>rejected',
-             'rejected>rejected', 'quarantined>quarantined', 'pending>quarantined'))
-    EXECUTE FUNCTION weir.refuse_transition();
-ALTER TABLE weir.deliveries DROP COLUMN IF EXISTS cleared_at;

@@ -57,13 +57,3 @@ ALTER TABLE weir.outbox
     CHECK (subject_kind <> 'window' OR has_any_column_privilege('weir.windows', 'UPDATE')) NOT VALID;
 -- +goose StatementEnd
 ALTER TABLE weir.outbox VALIDATE CONSTRAINT outbox_subject_kind_window_is_only_for_relays;
-
--- +goose Down
--- +goose StatementBegin
-ALTER TABLE weir.outbox
-    DROP CONSTRAINT IF EXISTS outbox_subject_kind_window_is_only_for_relays,
-    ADD CONSTRAINT outbox_subject_kind_window_is_only_for_relays
-    CHECK (subject_kind <> 'window' OR has_table_privilege('weir.windows', 'UPDATE')) NOT VALID;
--- +goose StatementEnd
-ALTER TABLE weir.outbox VALIDATE CONSTRAINT outbox_subject_kind_window_is_only_for_relays;
-DROP TABLE IF EXISTS weir.combinations;

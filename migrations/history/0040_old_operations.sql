@@ -35,9 +35,3 @@ UPDATE weir.operations o
   FROM grouped g
   JOIN commands c USING (command)
  WHERE o.id = g.id;
-
--- +goose Down
-WITH gone AS (
-    DELETE FROM weir.acts WHERE token IS NULL AND selection = 'selection not recorded' RETURNING id
-)
-UPDATE weir.operations SET act_id = NULL WHERE act_id IN (SELECT id FROM gone);

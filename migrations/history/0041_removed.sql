@@ -66,7 +66,3 @@ CREATE TRIGGER note_removed AFTER DELETE ON weir.outbox REFERENCING OLD TABLE AS
 -- Triggers fire in the order of their names. This one follows stage, which inserts the rows that it updates.
 CREATE TRIGGER stage_removed AFTER INSERT ON weir.outbox REFERENCING NEW TABLE AS inserted
     FOR EACH STATEMENT EXECUTE FUNCTION weir.hold_removed();
-
--- +goose Down
-DROP FUNCTION weir.note_removed, weir.hold_removed CASCADE;
-DROP TABLE weir.removed_items;

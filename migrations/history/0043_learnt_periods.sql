@@ -77,27 +77,3 @@ SELECT tenant_key, meter, dimensions::jsonb AS dimensions, hour,
          WHERE aggregate IN ('sum', 'count', 'last') AND rows > 0) windows
  GROUP BY tenant_key, meter, windows.dimensions, aggregate, hour, side;
 -- +goose StatementEnd
-
--- +goose Down
--- +goose StatementBegin
--- What is counted in each hour, also in the one that is running. A maximum and a number of unique things belong to a
--- whole billing period: weir.windows has them.
-CREATE OR REPLACE VIEW weir.usage_hourly AS
-SELECT tenant_key, meter, dimensions::jsonb AS dimensions, hour,
-       sum(rows)::bigint AS rows,
-       CASE aggregate WHEN 'last' THEN (array_agg(total ORDER BY last_at DESC))[1] ELSE sum(total) END AS total,
-       side AS from_at
-  FROM (SELECT tenant_key, meter, dimensions, aggregate, rows, total, last_at, date_bin('1 hour', from_at, '2000-01-01Z') AS hour,
-               greatest(date_bin('1 hour', from_at, '2000-01-01Z'),
-                        coalesce(since, (SELECT max(e.at) FROM weir.edges e WHERE e.tenant_key = w.tenant_key AND e.at <= w.from_at))) AS side
-          FROM weir.windows w
-         WHERE aggregate IN ('sum', 'count', 'last')) windows
- GROUP BY tenant_key, meter, windows.dimensions, aggregate, hour, side;
--- +goose StatementEnd
-DELETE FROM weir.windows WHERE rows = 0;
-ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_rows_check, ADD CONSTRAINT windows_rows_check CHECK (rows > 0);
-UPDATE weir.windows SET revision = 1 WHERE revision = 0 AND emitted <> 0;
-ALTER TABLE weir.windows DROP CONSTRAINT IF EXISTS windows_revision_check, ADD CONSTRAINT windows_revision_check CHECK (revision > 0 OR revision = 0 AND emitted = 0);
-DROP FUNCTION IF EXISTS weir.replace_learnt CASCADE;
-ALTER TABLE weir.edges DROP COLUMN IF EXISTS learnt, DROP COLUMN IF EXISTS recounted;
-DROP TABLE IF EXISTS weir.periods;

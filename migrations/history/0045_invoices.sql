@@ -39,12 +39,3 @@ DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_customer_idx;
 CREATE INDEX CONCURRENTLY outbox_customer_idx ON weir.outbox
     (hashtext(CASE WHEN subject_kind = 'adjustment' THEN '' ELSE payload ->> 'customer' END))
     WHERE subject_kind = 'adjustment' OR payload ? 'customer';
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_customer_idx;
-ALTER TABLE weir.reconcilers
-    DROP COLUMN IF EXISTS invoices_next_at,
-    DROP COLUMN IF EXISTS invoices_at,
-    DROP COLUMN IF EXISTS invoices_problem,
-    DROP COLUMN IF EXISTS invoices_progress;
-DROP TABLE IF EXISTS weir.invoice_lines;

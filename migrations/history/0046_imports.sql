@@ -222,7 +222,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION weir.imported_events, weir.import_events, weir.event_contents, weir.equal_usage;
-ALTER TABLE weir.usage_memory DROP COLUMN unnamed_until;

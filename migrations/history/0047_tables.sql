@@ -857,10 +857,3 @@ DO $$ BEGIN
               WHERE c.oid IN ('weir.cursors'::regclass, 'weir.subscriptions'::regclass) AND privilege_type = 'SELECT' AND grantee NOT IN (0, c.relowner));
 END $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION weir.counted, weir.uncounted, weir.tables_behind, weir.note_tables, weir.guards, weir.hidden_rows, weir.view_problem,
-    weir.final_of, weir.digest, weir.check_pass, weir.note_escape, weir.row_json, weir.mark_final, weir.unguard, weir.guard, weir.bill_escaped, weir.drop_view,
-    weir.restore_view, weir.note_view CASCADE;
-DROP TABLE weir.views, weir.escaped_rows, weir.tallies;
-DROP INDEX weir.staged_rows_xact_idx;

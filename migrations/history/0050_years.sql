@@ -51,11 +51,3 @@ CREATE OR REPLACE TRIGGER note_changed AFTER UPDATE ON weir.windows REFERENCING 
     FOR EACH STATEMENT EXECUTE FUNCTION weir.note_hours();
 CREATE OR REPLACE TRIGGER note_removed AFTER DELETE ON weir.windows REFERENCING OLD TABLE AS changed
     FOR EACH STATEMENT EXECUTE FUNCTION weir.note_hours();
-
--- +goose Down
-DROP FUNCTION IF EXISTS weir.note_hours CASCADE;
-DELETE FROM weir.ledger WHERE amount = 0;
-DROP INDEX CONCURRENTLY IF EXISTS weir.ledger_changed_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.buckets_updated_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_window_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.windows_hour_idx;

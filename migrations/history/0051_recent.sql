@@ -20,13 +20,3 @@ CREATE INDEX CONCURRENTLY invoice_lines_recent_idx ON weir.invoice_lines (period
 -- Usage that has got its line, until the next round removes its row.
 DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_emptied_idx;
 CREATE INDEX CONCURRENTLY invoice_lines_emptied_idx ON weir.invoice_lines (id) WHERE invoice = '' AND status = 'equal';
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_emptied_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.invoice_lines_recent_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.edges_learnt_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_customer_next_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_customer_idx;
-CREATE INDEX CONCURRENTLY outbox_customer_idx ON weir.outbox
-    (hashtext(CASE WHEN subject_kind = 'adjustment' THEN '' ELSE payload ->> 'customer' END))
-    WHERE subject_kind = 'adjustment' OR payload ? 'customer';

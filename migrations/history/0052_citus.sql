@@ -26,7 +26,3 @@ $$;
 
 CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.cursors FOR EACH ROW WHEN (NEW.source <> 'usage') EXECUTE FUNCTION weir.refuse_distributed();
 CREATE TRIGGER refuse_distributed BEFORE INSERT ON weir.subscriptions FOR EACH ROW EXECUTE FUNCTION weir.refuse_distributed();
-
--- +goose Down
-
-DROP FUNCTION weir.refuse_distributed CASCADE;

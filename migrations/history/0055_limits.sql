@@ -420,8 +420,3 @@ CREATE TRIGGER note_all AFTER TRUNCATE ON weir.thresholds FOR EACH STATEMENT EXE
 CREATE TRIGGER gauge_added AFTER INSERT ON weir.windows REFERENCING NEW TABLE AS changed FOR EACH STATEMENT EXECUTE FUNCTION weir.note_gauges();
 CREATE TRIGGER gauge_changed AFTER UPDATE ON weir.windows REFERENCING OLD TABLE AS earlier NEW TABLE AS changed FOR EACH STATEMENT EXECUTE FUNCTION weir.note_gauges();
 CREATE TRIGGER gauge AFTER DELETE ON weir.flushes REFERENCING OLD TABLE AS changed FOR EACH STATEMENT EXECUTE FUNCTION weir.note_gauges();
-
--- +goose Down
-
-DROP FUNCTION weir.note_gauges, weir.note_threshold, weir.usage_so_far, weir.period_total, weir.uncounted_usage CASCADE;
-DROP TABLE weir.gauges, weir.crossings, weir.thresholds;

@@ -31,11 +31,3 @@ ALTER TABLE weir.proofs
     DROP CONSTRAINT IF EXISTS proofs_to_state_check,
     ADD CONSTRAINT proofs_to_state_check CHECK (to_state IN ('accepted', 'pending', 'rejected', 'quarantined', 'confirmed')) NOT VALID;
 ALTER TABLE weir.proofs VALIDATE CONSTRAINT proofs_to_state_check;
-
--- +goose Down
-DELETE FROM weir.proofs WHERE to_state = 'confirmed';
-ALTER TABLE weir.proofs
-    DROP CONSTRAINT IF EXISTS proofs_to_state_check,
-    ADD CONSTRAINT proofs_to_state_check CHECK (to_state IN ('accepted', 'pending', 'rejected', 'quarantined'));
-DROP FUNCTION IF EXISTS weir.receive;
-ALTER TABLE weir.inbox DROP COLUMN IF EXISTS digest;

@@ -4,6 +4,3 @@
 ALTER TABLE weir.reconcilers
     ADD COLUMN lost_until timestamptz, -- the gaps of weir.home that had ended by then are compared
     ADD COLUMN lost_after text[];      -- in the next gap, the meter and customer that were compared last
-
--- +goose Down
-ALTER TABLE weir.reconcilers DROP COLUMN lost_until, DROP COLUMN lost_after;

@@ -11,14 +11,3 @@ ALTER FUNCTION weir.note_escape SET standard_conforming_strings = on;
 ALTER FUNCTION weir.read_time SET standard_conforming_strings = on;
 ALTER FUNCTION weir.trim_windows SET standard_conforming_strings = on;
 ALTER FUNCTION weir.value_problem SET standard_conforming_strings = on;
-
--- +goose Down
-
-ALTER FUNCTION weir.final_of RESET standard_conforming_strings;
-ALTER FUNCTION weir.flaw RESET standard_conforming_strings;
-ALTER FUNCTION weir.guard RESET standard_conforming_strings;
-ALTER FUNCTION weir.imported_events RESET standard_conforming_strings;
-ALTER FUNCTION weir.note_escape RESET standard_conforming_strings;
-ALTER FUNCTION weir.read_time RESET standard_conforming_strings;
-ALTER FUNCTION weir.trim_windows RESET standard_conforming_strings;
-ALTER FUNCTION weir.value_problem RESET standard_conforming_strings;

@@ -33,8 +33,3 @@ SELECT coalesce(
 $$;
 -- +goose StatementEnd
 REVOKE ALL ON FUNCTION weir.feature_rule FROM PUBLIC;
-
--- +goose Down
-DROP FUNCTION weir.feature_rule;
-ALTER TABLE weir.deliveries DROP COLUMN mapping_id;
-DROP TABLE weir.mappings;

@@ -37,11 +37,3 @@ ALTER TABLE weir.usage
     DROP CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals,
     ADD CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals CHECK (abs(value) < 1e30) NOT VALID;
 ALTER TABLE weir.usage VALIDATE CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals;
-
--- +goose Down
-
-ALTER TABLE weir.usage
-    DROP CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals,
-    ADD CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals CHECK (abs(value) < 1e30 AND scale(value) <= 20);
-DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_inherited_idx;
-DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_hash_idx;

@@ -106,9 +106,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP FUNCTION weir.payer;
-DROP TABLE weir.payers;
-DELETE FROM weir.customers WHERE customer IS NULL;
-ALTER TABLE weir.customers ALTER COLUMN customer SET NOT NULL;

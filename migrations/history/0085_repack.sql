@@ -17,19 +17,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
-DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_payload_next;
-CREATE UNIQUE INDEX CONCURRENTLY outbox_payload_next ON weir.outbox (identity, sha256(decode(replace(
-    CASE WHEN payload::text COLLATE "C" ~ '\.[0-9]*0[],}]'
-         THEN regexp_replace(payload::text COLLATE "C", '("(?:[^"\\]|\\.)*")|\.0+(?![0-9])|(\.[0-9]*[1-9])0+(?![0-9])', '\1\2', 'g')
-         ELSE payload::text END, '\', '\\'), 'escape')));
-
--- +goose StatementBegin
-DO $$
-BEGIN
-    DROP INDEX IF EXISTS weir.outbox_payload_key;
-    ALTER INDEX weir.outbox_payload_next RENAME TO outbox_payload_key;
-END
-$$;
--- +goose StatementEnd

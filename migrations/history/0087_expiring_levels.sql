@@ -131,19 +131,3 @@ CREATE OR REPLACE TRIGGER expire BEFORE INSERT ON weir.levels FOR EACH ROW WHEN 
 
 CREATE OR REPLACE TRIGGER renew_expiries AFTER INSERT OR UPDATE OF expire_after ON weir.meters FOR EACH ROW EXECUTE FUNCTION weir.renew_expiries();
 -- +goose StatementEnd
-
--- +goose Down
-
--- +goose StatementBegin
-DROP TRIGGER IF EXISTS renew_expiries ON weir.meters;
-
-DROP TRIGGER IF EXISTS expire ON weir.levels;
-
-DROP ROUTINE IF EXISTS weir.renew_expiries();
-
-DROP ROUTINE IF EXISTS weir.expire_level();
-
-ALTER TABLE weir.meters DROP COLUMN IF EXISTS expire_after;
-
-ALTER TABLE weir.levels DROP COLUMN IF EXISTS expiry;
--- +goose StatementEnd

@@ -57,13 +57,3 @@ END
 $function$;
 REVOKE ALL ON ROUTINE weir.row_time_sql(weir.outbox_tables) FROM PUBLIC;
 -- +goose StatementEnd
-
--- +goose Down
-
--- +goose StatementBegin
-DROP ROUTINE IF EXISTS weir.row_time_sql(weir.outbox_tables);
-
-DROP ROUTINE IF EXISTS weir.oldest_due_row(text,timestamp with time zone);
-
-ALTER TABLE weir.outbox DROP COLUMN IF EXISTS due_at;
--- +goose StatementEnd

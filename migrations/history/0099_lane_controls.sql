@@ -33,7 +33,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
-
-DROP TABLE IF EXISTS weir.lane_controls;

@@ -30,28 +30,3 @@ BEGIN
 END
 $function$;
 -- +goose StatementEnd
-
--- +goose Down
-
--- +goose StatementBegin
-CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timestamp with time zone, bill boolean)
- RETURNS SETOF weir.waiting_usage
- LANGUAGE plpgsql
- SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-BEGIN
-    IF why = 'stopped' AND bill THEN
-        RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are meant';
-    ELSIF why = 'stopped' THEN
-        RETURN QUERY SELECT * FROM weir.accept_empty_rows(name, up_to);
-        RETURN;
-    END IF;
-    LOCK weir.followed_meters IN EXCLUSIVE MODE;
-    RETURN QUERY
-    SELECT * FROM weir.settle_rows(ARRAY(SELECT id FROM weir.waiting_usage WHERE (source, reason) = (name, why) AND noted_at <= up_to), bill);
-END
-$function$;
-
-ALTER TABLE weir.comparisons DROP COLUMN IF EXISTS dismissed_at;
--- +goose StatementEnd

@@ -35,21 +35,3 @@ BEGIN
 END
 $$;
 -- +goose StatementEnd
-
--- +goose Down
-
-ALTER TABLE weir.meters DROP CONSTRAINT IF EXISTS meters_early_every_is_1_to_59_seconds;
-
-DROP INDEX CONCURRENTLY IF EXISTS weir.windows_early_idx;
-
--- +goose StatementBegin
-ALTER TABLE weir.windows DROP COLUMN IF EXISTS due_since;
-
-ALTER TABLE weir.windows DROP COLUMN IF EXISTS latest_item;
-
-ALTER TABLE weir.windows DROP COLUMN IF EXISTS early_at;
-
-ALTER TABLE weir.meters DROP COLUMN IF EXISTS early_every;
-
-ALTER TABLE weir.cursors DROP COLUMN IF EXISTS rests_until;
--- +goose StatementEnd

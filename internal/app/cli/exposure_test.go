@@ -16,7 +16,6 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/migrations"
 )
 
 // hosted is an application that relies on row security, and whose owner is no superuser. In its SQL and commands, @
@@ -192,13 +191,14 @@ func (h *hosted) healthy(view string) {
 	}
 }
 
-// installOld installs the schema of release 0.4.0.
+// installOld installs the schema of release 0.4.0, which took back what default privileges had given on its objects.
 func (h *hosted) installOld() {
-	h.weir("migrate up")
-	h.weir(grantRoles)
-	for range migrations.Latest() - 71 {
-		must(migrations.Down(h.t.Context(), h.url("@owner")))
+	pgtest.UpTo(h.t, h.url("@owner"), 71)
+	for _, kind := range []string{"TABLES", "SEQUENCES", "ROUTINES"} {
+		h.exec(`REVOKE ALL ON ALL ` + kind + ` IN SCHEMA weir FROM @anon, @app`)
 	}
+	h.exec(`GRANT USAGE ON SCHEMA weir TO @relay, @staff, @app; GRANT SELECT ON weir.customers TO @relay, @staff;
+		GRANT INSERT (tenant_key, subject_ref, mode, mapping_version, payload), SELECT (id) ON weir.outbox TO @app`)
 }
 
 const subscribeOrders = `CREATE VIEW weir.subscription_orders AS SELECT id AS key, weir_orders AS xact FROM orders;
@@ -280,6 +280,7 @@ func TestUpgradeClosesViews(t *testing.T) {
 	if _, err := h.as("@app", `INSERT INTO weir.outbox (mode) SELECT '' WHERE false`); err != nil {
 		t.Errorf("the producer: %v", err)
 	}
+	h.weir(grantRoles)
 	h.closed("public.weir_customers", 2)
 	h.exec(`GRANT ALL ON ALL TABLES IN SCHEMA public TO PUBLIC`)
 	h.closed("public.weir_customers", 2)
@@ -293,6 +294,7 @@ func TestUpgradeKeepsAHarmlessReader(t *testing.T) {
 	h.admin(`ALTER ROLE @other BYPASSRLS`)
 	h.exec(openView + `GRANT SELECT ON accounts, weir_customers TO @other`)
 	h.verbatim(h.weir("migrate sql --from 71 --single-transaction"))
+	h.weir(grantRoles)
 	h.closed("public.weir_customers", 3)
 	h.healthy("public.weir_customers")
 	if rows, err := h.as("@other", `TABLE weir_customers`); rows != 3 {
@@ -306,6 +308,7 @@ func TestUpgradeLeavesAnotherOwnersViewToDoctor(t *testing.T) {
 	h.installOld()
 	h.admin(openView + `GRANT ALL ON weir_customers TO PUBLIC`)
 	h.weir("migrate up")
+	h.weir(grantRoles)
 	h.admin(h.fix("public.weir_customers"))
 	h.closed("public.weir_customers", 3)
 }

@@ -12,10 +12,8 @@ func TestRelayOfOneDatabaseKeepsAllFromBeingUpgraded(t *testing.T) {
 	t.Parallel()
 	const release = 118 // the schema of 0.11.0
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
-	for range migrations.Latest() - release {
-		must(migrations.Down(t.Context(), eu.URL()))
-		must(migrations.Down(t.Context(), us.URL()))
-	}
+	must(migrations.DownTo(t.Context(), eu.URL(), release))
+	must(migrations.DownTo(t.Context(), us.URL(), release))
 	us.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('pod-1:7', '0.11.0', now(), '{}')`)
 	c := withList(t, "eu", polled(eu), "us", polled(us))
 

@@ -17,7 +17,7 @@ func TestMigrate(t *testing.T) {
 	db := pgtest.New(t)
 	c := newCLI(t, way(t, db.URL())...)
 	c.run("migrate", "status").wants(exitOK, "missing")
-	c.run("migrate", "down").wants(exitOK, "No migration is applied")
+	c.run("migrate", "down").wants(exitOK, "nothing to undo")
 	c.run("migrate", "up").wants(exitOK, "Migrated the schema from version 0 ")
 	c.run("migrate", "up").wants(exitOK, "The schema is up to date.")
 	c.run("migrate", "status").wants(exitOK, "applied")
@@ -32,12 +32,13 @@ func TestMigrate(t *testing.T) {
 	if !got.Undone {
 		t.Error("want undone")
 	}
-	var versions []migrations.Version
-	c.run("migrate", "status", "--json").json(&versions)
-	for range len(versions) - 2 {
-		c.yes("migrate", "down").wants(exitOK)
+	c.run("migrate", "down", "--to", "117").wants(exitFailed, "up to 118 can't be undone", "weir migrate remove")
+	c.run("migrate", "down", "--to", "-1").wants(exitFailed, "up to 118 can't be undone")
+	c.yes("migrate", "down", "--to", "118").wants(exitOK, "Undid", "to 118.")
+	c.run("migrate", "down").wants(exitFailed, "up to 118 can't be undone")
+	if n := countItems(t, db); n != 1 {
+		t.Errorf("the rollback lost the item")
 	}
-	c.yes("migrate", "down").wants(exitOK, "weir slot drop")
 	c.run("list").wants(exitFailed, "run weir migrate up")
 }
 

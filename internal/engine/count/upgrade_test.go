@@ -1,7 +1,6 @@
 package count
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -39,16 +38,8 @@ func TestUpgradeBillsNothingAgain(t *testing.T) {
 		"the customer changes afterwards": {``, []string{`UPDATE weir.customers SET customer = 'B'` + unsubscribed, "t max 12 2026-03-20T12:00:00Z", "= A max 03 10, B max 03 12"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db := pgtest.Migrated(t)
-			steps, err := migrations.Status(t.Context(), db.URL())
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range len(steps) - 1 - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "second_proof" }) {
-				if err := migrations.Down(t.Context(), db.URL()); err != nil {
-					t.Fatal(err)
-				}
-			}
+			db := pgtest.AtVersion(t, 37)
+			db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER vet`) // it would quarantine the item for its date
 			db.Exec(t, released)
 			db.Exec(t, tt.before)
 			if err := migrations.Up(t.Context(), db.URL()); err != nil {

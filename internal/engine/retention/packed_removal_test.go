@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -111,10 +112,13 @@ func TestGCRemovesWhatItLists(t *testing.T) {
 func TestDowngradeKeepsPackedItems(t *testing.T) {
 	db, _ := packedHistory(t)
 	before := text(t, db, allItemsSQL)
-	for text(t, db, `SELECT (to_regclass('weir.packs') IS NOT NULL)::text`) == "true" {
-		if err := migrations.Down(t.Context(), db.URL()); err != nil {
-			t.Fatal(err)
-		}
+	preview, err := migrations.PreviewDown(t.Context(), db.URL(), 130)
+	if err != nil || preview.Unpacks == 0 || len(preview.Deletes) > 0 {
+		t.Fatalf("the preview: %+v, %v", preview, err)
+	}
+	wantText(t, db, `SELECT count(*)::text FROM weir.packed_items`, fmt.Sprint(preview.Unpacks))
+	if err := migrations.DownTo(t.Context(), db.URL(), 130); err != nil {
+		t.Fatal(err)
 	}
 	wantText(t, db, allItemsSQL, before)
 }

@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pressly/goose/v3"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/null"
@@ -27,13 +25,7 @@ const lastOffline = 10
 // newOldSite returns a site with the schema and the roles of lastOffline.
 func newOldSite(t *testing.T, settings map[string]string) *site {
 	s := newSite(t, settings)
-	s.exec(`CREATE SCHEMA weir`)
-	db := s.owner.DB()
-	defer db.Close()
-	p, err := goose.NewProvider(goose.DialectPostgres, db, os.DirFS("../../../migrations/history"), goose.WithTableName("weir.migrations"))
-	s.must(err)
-	_, err = p.UpTo(t.Context(), lastOffline)
-	s.must(err)
+	pgtest.UpTo(t, s.url, lastOffline)
 	s.exec(s.read("roles.sql"))
 	return s
 }

@@ -125,23 +125,22 @@ const freeTier = "--set=usage.unbilled.free=no_subscription"
 func (d *deployment) rollBack(current, released string, schema int, app *application) {
 	relay := d.startRelay("relay without the stream", current, freeTier, "--set", "lanes.stripe.stripe.stream=false")
 	d.awaitProgress(app)
-	d.refused(current, "owner", "relays are running: "+d.relayName(), d.confirmedDown(current)...)
+	d.refused(current, "owner", "relays are running: "+d.relayName(), d.confirmedDown(current, schema)...)
 	d.must(errors.Join(relay.Ended(), relay.Stop()))
-	for d.count(versionSQL) > schema {
-		d.weir(current, "owner", d.confirmedDown(current)...)
-		d.awaitWrites(app)
-	}
+	d.weir(current, "owner", d.confirmedDown(current, schema)...)
+	d.awaitWrites(app)
 	d.weir(released, "owner", "migrate", "up")
 	d.weir(released, "owner", "migrate", "roles", "--producer", "app")
 }
 
 // confirmedDown previews weir migrate down, and returns the arguments that confirm it.
-func (d *deployment) confirmedDown(program string) []string {
-	output, err := d.command(program, "owner", "migrate", "down", "--json").Output()
+func (d *deployment) confirmedDown(program string, schema int) []string {
+	to := fmt.Sprint("--to=", schema)
+	output, err := d.command(program, "owner", "migrate", "down", to, "--json").Output()
 	d.must(err)
 	var preview struct{ Token string }
 	d.must(json.Unmarshal(output, &preview))
-	return []string{"migrate", "down", "--yes", "--token", preview.Token}
+	return []string{"migrate", "down", to, "--yes", "--token", preview.Token}
 }
 
 // upgradeAfterKill lets an old relay work, and kills it. Its row stays, but must not delay the upgrade until it expires.

@@ -28,21 +28,18 @@ func (a app) is(sql, want string) {
 	}
 }
 
-// before takes the schema back to just before a migration, and returns the function that upgrades it.
-func (a app) before(migration string) (upgrade func()) {
-	steps, err := migrations.Status(a.Context(), a.db.URL())
-	if err != nil {
+// attachedEarlier returns a table with triggers as release 0.3.0 has attached it.
+func attachedEarlier(t *testing.T, table string) app {
+	a := app{t, pgtest.AtVersion(t, 62)}
+	a.exec(`INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('calls', 'sum', 'test', '0');` + table)
+	a.exec(released)
+	a.exec(`SELECT weir.guard('source_calls')`)
+	return a
+}
+
+func (a app) upgrade() {
+	if err := migrations.Up(a.Context(), a.db.URL()); err != nil {
 		a.Fatal(err)
-	}
-	for range len(steps) - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == migration }) {
-		if err := migrations.Down(a.Context(), a.db.URL()); err != nil {
-			a.Fatal(err)
-		}
-	}
-	return func() {
-		if err := migrations.Up(a.Context(), a.db.URL()); err != nil {
-			a.Fatal(err)
-		}
 	}
 }
 
@@ -50,10 +47,11 @@ func (a app) before(migration string) (upgrade func()) {
 // that a subtransaction writes has that id as its xmin.
 func TestNoSubtransactions(t *testing.T) {
 	pgtest.Long(t)
-	a := attached(t, plain, Options{Final: "value > 0"})
-	a.exec(subscribed + `INSERT INTO calls (id, value) VALUES (-1, 1), (-2, 1)`)
+	a := attachedEarlier(t, plain)
+	a.exec(`SELECT weir.guard('source_calls', 'value > 0');` + subscribed)
+	a.exec(`INSERT INTO calls (id, value) VALUES (-1, 1), (-2, 1)`)
+	a.upgrade()
 	a.shows("2", "")
-	a.before("guest")()
 	a.exec(`CREATE TABLE own AS SELECT pg_current_xact_id()::xid AS id;
 		DELETE FROM weir.tallies; UPDATE calls SET value = 2 WHERE id = -1; DELETE FROM calls WHERE id = -2;` +
 		strings.Repeat(`INSERT INTO calls (value) VALUES (1), (0);`, 100) +
@@ -109,22 +107,22 @@ func TestPersonalDataStaysOut(t *testing.T) {
 		"changed string": {partitioned + person + cast, `UPDATE calls SET value = 1, email = ''`, "changed", "11"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, stored := range []bool{false, true} {
-				if stored && name != "anonymised" && name != "as a string" { // a migration is slow
-					continue
-				}
-				a := attached(t, tt.table, Options{})
-				a.exec(ann)
-				a.shows("10", "")
-				upgrade := func() {}
-				if stored {
-					upgrade = a.before("guest")
-				}
+			const notes = `SELECT count(*) || ' ' || count(*) FILTER (WHERE e::text ~ 'ann') FROM weir.escaped_rows e`
+			a := attached(t, tt.table, Options{})
+			a.exec(ann)
+			a.shows("10", "")
+			a.exec(tt.does)
+			a.is(notes, "1 0")
+			a.exec(bill("calls", tt.what))
+			a.shows(tt.then, "")
+
+			if tt.does == ann+`DELETE FROM calls` { // a migration is slow
+				a = attachedEarlier(t, tt.table)
 				a.exec(tt.does)
-				upgrade()
-				a.is(`SELECT count(*) || ' ' || count(*) FILTER (WHERE e::text ~ 'ann') FROM weir.escaped_rows e`, "1 0")
+				a.upgrade()
+				a.is(notes, "1 0")
 				a.exec(bill("calls", tt.what))
-				a.shows(tt.then, "")
+				a.shows("10", "")
 			}
 		})
 	}
@@ -143,13 +141,14 @@ func TestConstrainedColumnsStayOut(t *testing.T) {
 			INSERT INTO users VALUES ('ann@a'), ('ann@b')` + email + `REFERENCES users`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := attached(t, table, Options{})
-			upgrade := func() {}
+			var a app
 			if name == "unique" {
-				upgrade = a.before("guest")
+				a = attachedEarlier(t, table)
+			} else {
+				a = attached(t, table, Options{})
 			}
 			a.exec(`INSERT INTO calls (value, email) VALUES (1, 'ann@a'), (2, 'ann@b'); DELETE FROM calls WHERE id = 1`)
-			upgrade()
+			a.upgrade()
 			a.exec(`DELETE FROM calls`)
 			a.is(`SELECT count(*) || ' ' || count(*) FILTER (WHERE e::text ~ 'ann') FROM weir.escaped_rows e`, "2 0")
 			a.exec(bill("calls", "deleted") + bill("calls", "deleted"))

@@ -1,7 +1,6 @@
 package attach
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -21,16 +20,7 @@ SELECT weir.attach_usage('calls');`
 // A table that the last release has attached goes on counting, and weir notices its replacement without triggers.
 func TestTableOfTheLastRelease(t *testing.T) {
 	pgtest.Long(t)
-	a := app{t, pgtest.Migrated(t)}
-	steps, err := migrations.Status(t.Context(), a.db.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range len(steps) - 1 - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "second_proof" }) {
-		if err := migrations.Down(t.Context(), a.db.URL()); err != nil {
-			t.Fatal(err)
-		}
-	}
+	a := app{t, pgtest.AtVersion(t, 37)}
 	a.exec(`INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('calls', 'sum', 'test', '0');` + plain + `; INSERT INTO calls (value) VALUES (1)`)
 	a.exec(released)
 	a.exec(`INSERT INTO calls (value) VALUES (10)`)

@@ -40,7 +40,11 @@ const (
 // newApp has a meter for each aggregate, under that name.
 func newApp(t *testing.T, tables string) *app {
 	t.Parallel()
-	a := &app{T: t, db: pgtest.Migrated(t), settings: Settings{Meters: map[string]count.Meter{}}}
+	return appOn(t, pgtest.Migrated(t), tables)
+}
+
+func appOn(t *testing.T, db *pgtest.DB, tables string) *app {
+	a := &app{T: t, db: db, settings: Settings{Meters: map[string]count.Meter{}}}
 	a.owner = pgtest.Open(t, a.db.URL(), nil)
 	a.relay = relaytest.Pool(t, a.db)
 	a.session = a.connect()

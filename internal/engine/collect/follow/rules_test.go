@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/migrations"
 )
 
 const (
@@ -614,16 +613,6 @@ func TestLargeStatement(t *testing.T) {
 	thousands := effort.Pick(2, 201)
 	a.exec(fmt.Sprintf(`INSERT INTO jobs SELECT generate_series(1, %d000), 1; UPDATE jobs SET n = 3`, thousands))
 	a.bills(fmt.Sprintf("a count %d, a %d", thousands, 3*thousands))
-}
-
-func TestDowngradeLeavesNoTrigger(t *testing.T) {
-	a := newApp(t, plain)
-	a.follow(events)
-	for installed := true; installed; {
-		a.must(migrations.Down(t.Context(), a.db.URL()))
-		a.must(a.session.QueryRow(t.Context(), `SELECT to_regclass('weir.spans') IS NOT NULL`).Scan(&installed))
-	}
-	a.is(`SELECT tgname::text FROM pg_trigger WHERE tgrelid = 'jobs'::regclass`, "")
 }
 
 func TestWrongSettings(t *testing.T) {

@@ -182,9 +182,7 @@ func TestUpgradeLetsTheSchemasOwnerNoteDeletions(t *testing.T) {
 	a.exec(a.refuses(events, "GRANT "))
 	a.follow(events)
 	a.exec(`INSERT INTO jobs VALUES (1, 5)`)
-	for range migrations.Latest() - release {
-		a.must(migrations.Down(t.Context(), a.db.URL()))
-	}
+	a.must(migrations.DownTo(t.Context(), a.db.URL(), release))
 	a.must(migrations.Up(t.Context(), a.db.URL()))
 	a.exec(`DELETE FROM jobs`)
 	a.is(`SELECT count(*)::text FROM weir.deleted_rows`, "1")
@@ -194,11 +192,8 @@ func TestUpgradeLetsTheSchemasOwnerNoteDeletions(t *testing.T) {
 // The migration renews the triggers of release 0.5.0, also for a session that has run them, and reads what they stored.
 func TestUpgradeRenewsTriggers(t *testing.T) {
 	pgtest.Long(t)
-	const release = 83
-	a := newApp(t, plain+chats)
-	for range migrations.Latest() - release {
-		a.must(migrations.Down(t.Context(), a.db.URL()))
-	}
+	t.Parallel()
+	a := appOn(t, pgtest.AtVersion(t, 83), plain+chats)
 	a.set("time_zone: UTC, " + runs) // that release always wrote a zone
 	a.exec(a.settings.SQL())         // Apply needs today's schema
 	a.exec(`INSERT INTO jobs SELECT generate_series(1, 2), 1, 'a', now() - interval '9h'`)
