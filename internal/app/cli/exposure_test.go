@@ -211,11 +211,9 @@ func TestInstallingGrantsNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		defaults string
 		script   bool
-		byMark   bool
 	}{
 		"in public":   {defaults: defaultsInPublic},
 		"everywhere":  {defaults: defaultsEverywhere("@anon, @relay")},
-		"by mark":     {defaults: defaultsEverywhere("PUBLIC, @anon, @relay"), byMark: true},
 		"only tables": {defaults: `ALTER DEFAULT PRIVILEGES GRANT SELECT, INSERT, UPDATE ON TABLES TO @anon`},
 		"PUBLIC":      {defaults: defaultsEverywhere("PUBLIC")},
 		"printed SQL": {defaults: defaultsEverywhere("PUBLIC, @anon"), script: true},
@@ -223,11 +221,7 @@ func TestInstallingGrantsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHosted(t, c.defaults)
 			check := h.watch()
-			view := "weir.who_pays"
-			if c.byMark {
-				view = "public.weir_customers"
-				must(os.WriteFile(h.file, []byte(quotedCommand), 0o600))
-			}
+			const view = "weir.who_pays"
 			if c.script {
 				h.verbatim(h.weir("migrate sql"))
 				check("migrate sql")

@@ -12,8 +12,13 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// quotedCommand stands in the settings that release 0.4.0 has written.
-const quotedCommand = "# weir init --table public.requests\n"
+// attachedByInit is what weir init of release 0.4.0 has written.
+const attachedByInit = `usage:
+  customers_from: public.weir_customers
+  meters:
+    # weir init --table public.requests
+    input_tokens: {}
+`
 
 func finds(t *testing.T, db *pgtest.DB, sql, want string) {
 	t.Helper()
@@ -109,13 +114,17 @@ func TestChangingPage(t *testing.T) {
 // A conversion keeps the edits of the view, and bills a row that was completed after weir had read it.
 func TestInitConverts(t *testing.T) {
 	pgtest.Long(t)
-	c, db, _ := withTables(t, tutorial(t)[0].text, quotedCommand)
-	c.run("init", "--old-job=no", "--apply").wants(exitOK, "weir_xact")
-	db.Exec(t, `CREATE OR REPLACE VIEW weir_customers AS SELECT id AS tenant_key, 'cus_Own' AS customer FROM accounts;
-		INSERT INTO requests VALUES (1, 1, '', 100, 0)`)
+	c, db, _ := withTables(t, tutorial(t)[0].text, attachedByInit)
+	db.Exec(t, `CREATE VIEW weir_customers AS SELECT id AS tenant_key, 'cus_Own' AS customer FROM accounts`)
+	c.run("migrate", "up").wants(exitOK)
+	c.run(strings.Fields("usage attach public.requests --map tenant_key=account_id --map at=created_at --meter input_tokens --apply")...).
+		wants(exitOK)
+	db.Exec(t, `INSERT INTO requests VALUES (1, 1, '', 100, 0)`)
 	c.run("test", "billed").wants(exitOK, "100")
 	db.Exec(t, `UPDATE requests SET input_tokens = 1100`)
-	c.run("init", "--old-job=no", "--apply", "--convert").wants(exitOK, "previews")
+	setUp := []string{"init", "--table=requests", "--meter=input_tokens", "--old-job=no", "--apply"}
+	c.run(setUp...).wants(exitUsage, "add --convert")
+	c.run(append(setUp, "--convert")...).wants(exitOK, "previews")
 	confirmMigration(c, "Convert the attachment requests", "cus_Own")
 	db.Exec(t, `ALTER TABLE accounts ALTER id TYPE int; UPDATE requests SET input_tokens = 1107`)
 	c.run("test", "billed").wants(exitOK, "cus_Own", "1107")

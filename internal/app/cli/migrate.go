@@ -131,9 +131,6 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 			u.Applied = append(u.Applied, v)
 		}
 	}
-	if len(u.Applied) > 0 && u.Applied[0].Number == firstRelease+1 {
-		u.Notes = firstReleaseNotes
-	}
 	u.Publication = !published && len(u.Applied) == 0
 	difference, err := migrations.Compare(ctx, db)
 	if err != nil {
@@ -218,15 +215,6 @@ func (u *Upgrade) noteUnbilled(problems []problem.Case) {
 	for _, p := range problems {
 		u.Notes = append(u.Notes, sanitize.Line("NOT BILLED: "+p.Text), "→ "+p.Fix)
 	}
-}
-
-// firstRelease is the latest migration of release 0.1.0.
-const firstRelease = 2
-
-var firstReleaseNotes = []string{
-	"Rebuild Go producers that use package outbox of release 0.1.0. If one of them enqueues an item again with a different payload, its whole transaction fails.",
-	"Relays keep all items of this database until you set lanes.<lane>.remove.",
-	"CHANGELOG.md lists what else differs from release 0.1.0.",
 }
 
 // Upgrade says what upgrade has done, and what the schema still lacks.

@@ -21,14 +21,12 @@ var ErrUnchecked = errors.New("the database doesn't respond")
 // it, or usage.meters doesn't fit its meters. Other missing grants are only logged, since the relay continues once it
 // has them.
 func CheckSchema(ctx context.Context, db relay.DB, c *config.Config, log *slog.Logger) error {
-	afterwards := lanes.Afterwards(c)
-	var present, reconciles, may bool
+	var present, may bool
 	var role string
 	err := db.QueryRow(ctx, `
 SELECT to_regclass('weir.deliveries') IS NOT NULL,
-       to_regclass('weir.reconcilers') IS NOT NULL,
        coalesce(has_table_privilege(to_regclass('weir.deliveries')::oid, 'UPDATE'), false),
-       current_user`).Scan(&present, &reconciles, &may, &role)
+       current_user`).Scan(&present, &may, &role)
 	switch {
 	case pgerr.Is(err, "28", "42501", "3D000"): // a refused login, a missing privilege or database: waiting won't help
 		return fmt.Errorf("check weir's schema: %w", err)
@@ -38,13 +36,11 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 		return errors.New("the database has no table weir.deliveries: run weir migrate up first")
 	case !may:
 		return fmt.Errorf("role %s may not update weir.deliveries: run weir doctor, which says what to grant", role)
-	case !reconciles && afterwards:
-		return errors.New("the database has no table weir.reconcilers, which reconcile.enabled, http.webhooks and usage.meters need: run weir migrate up first")
 	}
 	if err := checkVersion(ctx, db, log); err != nil {
 		return err
 	}
-	d := &Doctor{Config: c, Afterwards: afterwards, db: db, roles: roles{relay: role}}
+	d := &Doctor{Config: c, Afterwards: lanes.Afterwards(c), db: db, roles: roles{relay: role}}
 	d.logMissingGrants(ctx, log)
 	return nil
 }

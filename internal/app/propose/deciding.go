@@ -117,15 +117,11 @@ func (p *Proposal) noteDecidingColumns(deciding []*column, splits []split) {
 
 // notePayerFlags names the flags of tenants and customers that may say who pays.
 func (p *Proposal) notePayerFlags() {
-	query := "usage.customers_query"
-	if p.ByMark {
-		query = OwnView
-	}
 	for _, t := range p.payerTables {
 		for _, col := range t.Columns {
 			if t != p.table && col.isFlag() && payerFlagName.MatchString(col.words) && !col.occursIn(p.Where) {
-				p.Note("Tenants are billed whatever %s is. If that makes some free, give %s a column paying that is "+
-					"false for them: see docs/billing/customers.md.", col.fullName(), query)
+				p.Note("Tenants are billed whatever %s is. If that makes some free, give usage.customers_query a "+
+					"column paying that is false for them: see docs/billing/customers.md.", col.fullName())
 			}
 		}
 	}

@@ -48,7 +48,6 @@ type Answers struct {
 
 	AllowNoBills bool `json:"-"`
 	Convert      bool `json:"-"`
-	ByMark       bool `json:"-"` // the installation attaches its tables, as release 0.4.0 did
 }
 
 // Proposal is what weir init would do, or has done.
@@ -77,7 +76,7 @@ type Proposal struct {
 	atLacksZone bool
 }
 
-// OwnView is the view of customers that weir init creates beside an attachment by mark.
+// OwnView is the view of customers that weir init of release 0.4.0 has created. A conversion takes its query.
 const OwnView = "public.weir_customers"
 
 const forLevels = "To bill how many seats or files there are, record each new number: see docs/billing/recording.md"
@@ -117,8 +116,8 @@ func Flags(pairs ...string) (args []string) {
 	return args
 }
 
-// RowFlags returns the flags that weir init shares with weir usage attach.
-func (a Answers) RowFlags() (args []string) {
+// rowFlags returns the flags that say what a row bills.
+func (a Answers) rowFlags() (args []string) {
 	args = Flags("--name", a.Source)
 	for _, m := range a.Meters {
 		args = append(args, "--meter", strings.TrimSuffix(m.Name+"="+m.Value, "="+m.Name))
@@ -132,7 +131,7 @@ func (a Answers) pairs() (pairs []string) {
 		Flags("--table", a.Table, "--tenant", a.Tenant, "--tenant-in", a.TenantIn),
 		Flags("--customer", a.Customer, "--customers-from", a.View),
 		Flags("--at", a.At, "--until", a.Until, "--rows", a.Rows),
-		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.RowFlags(),
+		Flags("--day", a.Day, "--period-start", a.PeriodStart, "--period-end", a.PeriodEnd), a.rowFlags(),
 		Flags("--unprorated", a.Unprorated, "--uninvoiced", a.Uninvoiced, "--dropped", a.Dropped, "--void", a.Void),
 		Flags("--aggregate", a.Aggregate, "--key", a.Key, "--expire-after", a.ExpireAfter),
 		Flags("--write-off-up-to", a.WriteOff, "--old-job", a.OldJob))

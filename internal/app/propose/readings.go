@@ -39,7 +39,7 @@ func (p *Proposal) findReadings(ctx context.Context) {
 	asked := p.Aggregate == timeWeighted
 	old := p.site.Followed[p.entryName()]
 	otherKind := p.Until+p.Day+p.PeriodStart+old.Until != "" || p.counters() || strings.HasSuffix(old.Rows, "counters")
-	if p.ByMark || otherKind || p.TenantSQL == "" || !asked && p.Rows+p.Aggregate != "" {
+	if otherKind || p.TenantSQL == "" || !asked && p.Rows+p.Aggregate != "" {
 		return
 	}
 	at := p.readingTime()

@@ -54,18 +54,15 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 		usage.Content[from].Value = "customers_query"
 		usage.Content[from+1].SetString(strings.Trim(viewSQL, " ;") + "\n")
 	}
-	followed := !p.ByMark && p.addTable(usage)
+	followed := p.addTable(usage)
 	meters := entry(usage, "meters", "")
 	added := 0
 	for _, m := range p.Meters {
 		if _, exists := now.Usage.Meters[m.Name]; exists {
 			continue
 		}
-		var above string
-		if added++; added == 1 && p.ByMark {
-			above = "To set up another database for these meters, run:\n" + p.Command()
-		}
-		own := entry(meters, m.Name, above)
+		added++
+		own := entry(meters, m.Name, "")
 		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m, p.AggregateOf(m))))
 		for _, node := range own.Content {
 			if added > 1 { // the first meter explains them
@@ -93,11 +90,8 @@ func encode(file *yaml.Node) (string, error) {
 
 // CustomersView returns the view that says who pays, or "" if the rows name their customers.
 func (p *Proposal) CustomersView() string {
-	switch {
-	case p.viewSQL == "":
+	if p.viewSQL == "" {
 		return p.View
-	case p.ByMark:
-		return OwnView
 	}
 	return follow.CustomersView
 }

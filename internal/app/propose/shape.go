@@ -18,13 +18,13 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 	}
 	old, exists := p.site.Followed[p.entryName()]
 	start, end := p.table.span()
-	mayRun := !p.ByMark && !exists && p.Rows+p.Until+p.Aggregate == "" && !p.table.keepsTotals()
+	mayRun := !exists && p.Rows+p.Until+p.Aggregate == "" && !p.table.keepsTotals()
 	switch {
 	case mayRun && p.table.billsTime(p.Meters) && (p.At == "" || p.table.column(p.At) == start):
 		p.Until = end.Name
 	case mayRun && p.table.runs() && p.At == "": // --since rules out counters, but not rows that run
 		p.guessShape(ctx, c)
-	case p.ByMark || p.Rows+p.At+p.Until+p.Since+p.Aggregate != "":
+	case p.Rows+p.At+p.Until+p.Since+p.Aggregate != "":
 		p.noteOtherShape(ctx, c)
 	case exists && old.Relation(p.entryName()) == p.TableSQL:
 		p.setShape(Answers{Rows: old.Rows, At: old.At, Until: old.Until,

@@ -25,7 +25,7 @@ func (p *Proposal) findZone(ctx context.Context, c catalog) error {
 	if zoneless == "" || p.TimeZone != "" {
 		return nil
 	}
-	if p.site.keepsZone(p.table, p.ByMark) {
+	if p.site.keepsZone(p.table) {
 		p.TimeZone = p.site.Followed[p.entryName()].TimeZone
 		return nil
 	}
@@ -64,8 +64,8 @@ func (p *Proposal) GuessesZone() bool {
 }
 
 // keepsZone reports whether the table is set up already, and so has its zone. A conversion needs it again.
-func (s Site) keepsZone(t *table, byMark bool) bool {
-	return s.hasTable(t) && (byMark || !slices.Contains(s.Attached, t.SQL))
+func (s Site) keepsZone(t *table) bool {
+	return s.hasTable(t) && !slices.Contains(s.Attached, t.SQL)
 }
 
 // lacksZone reports whether a column or SQL is a date, or a timestamp without a zone. Follow reports SQL that fails.

@@ -130,9 +130,6 @@ type rowSQL struct {
 
 func (p *Proposal) rowsToTry() rowSQL {
 	t := p.Followed
-	if p.ByMark {
-		t = p.attachedAsEntry()
-	}
 	asTime := func(sql string) string { return "(" + sql + "\n)::timestamptz" }
 	rows := rowSQL{
 		tenant: t.Tenant,
@@ -158,18 +155,6 @@ func (p *Proposal) rowsToTry() rowSQL {
 		rows.values = append(rows.values, "("+settings.ValueSQL(p.Entry, m.Name)+"\n)::numeric")
 	}
 	return rows
-}
-
-// attachedAsEntry returns the entry of usage.tables that reads the same rows as an attachment by mark.
-func (p *Proposal) attachedAsEntry() follow.Table {
-	t := follow.Table{Tenant: p.TenantSQL, At: p.At, TimeZone: p.TimeZone, Where: p.Where, Meters: map[string]follow.Meter{}}
-	if at := p.table.column(p.At); at != nil {
-		t.At = at.SQL
-	}
-	for _, m := range p.Meters {
-		t.Meters[m.Name] = follow.Meter{Value: m.Value}
-	}
-	return t
 }
 
 // sourceSQL returns the steps with which trial.sql begins. The line breaks end any comment in a person's SQL.

@@ -28,7 +28,7 @@ COMMIT`)
 		restore = s.followFix()
 	}
 	s.db.Exec(t, `CREATE TABLE public.before AS SELECT to_jsonb(i) AS item FROM weir.items i`)
-	if r := s.weir("migrate", "up"); r.code != 0 || strings.Contains(r.stdout, "Rebuild Go producers") != (s.release == first) {
+	if r := s.weir("migrate", "up"); r.code != 0 {
 		t.Errorf("migrate up: %+v", r)
 	}
 	restore()

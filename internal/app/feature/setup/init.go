@@ -137,7 +137,6 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	if len(s.Attached)+len(s.settings.Usage.Tables) > 0 && s.configured() && given.Open() {
 		return s.stay(ctx, given.OldJob, apply)
 	}
-	given.ByMark = s.byMark() && !given.Convert
 	person := newTerminal(a)
 	ask := person.yesOrNo
 	if !apply {
@@ -200,9 +199,6 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 
 // show prints a proposal. The guesses and their trial come last, where they stay on the screen.
 func (s *site) show(w kit.Text, p *propose.Proposal) {
-	if p.ByMark {
-		fmt.Fprintf(w, "-- The SQL, besides weir's own schema:\n%s\n", p.SQL)
-	}
 	if p.Settings != s.text {
 		fmt.Fprintf(w, "# %s:\n%s\n", s.file, s.settings.Redact(p.Settings))
 	}

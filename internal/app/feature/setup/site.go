@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"os"
 	"reflect"
@@ -65,21 +64,14 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 
 func (s *site) configured() bool { return len(s.settings.Usage.Meters) > 0 }
 
-// byMark reports whether the installation attaches its tables, as the weir init of release 0.4.0 did.
-func (s *site) byMark() bool {
-	return s.settings.Usage.Tables == nil && (len(s.Attached) > 0 || strings.Contains(s.text, "# weir init --table"))
-}
-
 var errSetUp = action.Inputf("these meters are set up already, and weir init changes none: edit usage.tables and run " +
-	"weir migrate up (an attachment by mark needs --convert first); to end shadow mode, run weir usage cutover")
+	"weir migrate up; to end shadow mode, run weir usage cutover")
 
 // keepMeters notes which meters stay as they are. If all do, it refuses answers that would have no effect.
 func (s *site) keepMeters(p *propose.Proposal) error {
 	var kept []string
 	for _, m := range p.Meters {
-		_, exists := s.settings.Usage.Meters[m.Name]
-		_, followed := s.settings.Usage.Tables[p.Entry].Meters[m.Name]
-		if followed || exists && p.ByMark && slices.Contains(s.Attached, p.TableSQL) {
+		if _, followed := s.settings.Usage.Tables[p.Entry].Meters[m.Name]; followed {
 			kept = append(kept, m.Name)
 		}
 	}
@@ -118,7 +110,7 @@ func (s *site) stay(ctx context.Context, oldJob string, apply bool) error {
 	}
 	w := s.app.Result(propose.Proposal{Settings: s.text})
 	w.Say("weir is set up already, so nothing was changed in %s. --meter adds a meter.", s.file)
-	if apply && !s.byMark() {
+	if apply {
 		return s.app.Call(ctx, w, "migrate", "up")
 	}
 	return nil
@@ -154,12 +146,11 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	if len(existing) > 0 && slices.ContainsFunc(p.Meters, isNew) {
 		p.Note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
-	if p.ByMark && (p.Rows+p.Until != "" || p.Aggregate == "time_weighted") {
-		return nil, action.Inputf("an attachment by mark has no --rows, --until or readings: add --convert")
-	} else if !p.ByMark {
-		if err := s.follow(ctx, p); err != nil {
-			return nil, err
-		}
+	if s.settings.Usage.Tables == nil && slices.Contains(s.Attached, p.TableSQL) && !p.Convert {
+		return nil, action.Inputf("%s is attached by a mark, which weir init doesn't change: add --convert to follow it instead", p.Table)
+	}
+	if err := s.follow(ctx, p); err != nil {
+		return nil, err
 	}
 	if err := s.admit(ctx, p, len(given.Meters) == 0); err != nil {
 		return nil, err
@@ -171,16 +162,7 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 	if ctx.Err() != nil {
 		return nil, errors.New("interrupted: nothing was changed")
 	}
-	if p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane, s.ViewSQL); err != nil || !p.ByMark {
-		return p, err
-	}
-	var sql strings.Builder
-	sql.WriteString(s.CreateViewSQL(p))
-	args := []string{"usage", "attach", p.TableSQL, "--map", "tenant_key=" + p.TenantSQL, "--map", "at=" + p.At}
-	// A column that happens to have one of these names may hold anything, such as an API key.
-	args = append(args, "--map", "key=NULL", "--map", "dimensions='{}'::jsonb")
-	err = s.app.Call(ctx, &sql, append(args, p.RowFlags()...)...)
-	p.SQL = sql.String()
+	p.Settings, err = p.MergeSettings(ctx, s.settings, s.text, s.lane, s.ViewSQL)
 	return p, err
 }
 
@@ -217,9 +199,6 @@ func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) err
 		return fmt.Errorf("%s says in another way who pays: add --customers-from with its view and --tenant, "+
 			"or edit usage.tables", s.file)
 	}
-	if p.ByMark && s.ViewSQL != "" && p.View == "" && p.CustomersView() != "" {
-		p.Note("%s exists, and stays as it is. It must name the same tenants.", propose.OwnView)
-	}
 	if p.OldJob != "yes" {
 		return nil
 	}
@@ -245,26 +224,18 @@ func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) err
 // comes last in the database, since a repeated run takes it for the sign that all is done.
 func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error {
 	a := s.app
-	if err := s.CreateView(ctx, a.DB.Pool, p); err != nil {
-		return fmt.Errorf("create %s: %s", propose.OwnView, kit.ErrorLine(err))
-	}
 	if p.Settings != s.text {
 		if err := os.WriteFile(s.file, []byte(p.Settings), 0o644); err != nil {
 			return err
 		}
 		w.Say("Wrote %s.", s.file)
 	}
-	if !p.ByMark && (s.ViewSQL != "" && (p.Convert || !s.configured()) || slices.Contains(s.Attached, p.TableSQL)) {
+	if s.ViewSQL != "" && (p.Convert || !s.configured()) || slices.Contains(s.Attached, p.TableSQL) {
 		w.Say("Next: copy any edits of your views weir.source_… into it. weir migrate up then previews the conversion.")
 		return nil
 	}
 	if err := a.Call(ctx, w, "migrate", "up"); err != nil {
 		return err
-	}
-	if p.ByMark {
-		if err := a.Call(ctx, io.Discard, "usage", "attach", p.TableSQL, "--apply"); err != nil {
-			return err
-		}
 	}
 	p.Applied = true
 	w.Say("New rows of %s count from now on.", p.Table)
