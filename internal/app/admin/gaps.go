@@ -12,6 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -37,7 +39,7 @@ type Gap struct {
 }
 
 // gapsOf returns the links that aren't verified. s is nil if it couldn't be read.
-func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.Config) []Gap {
+func gapsOf(f *Flow, s *monitor.Safety, invoices invoice.Lanes, settings *config.Config) []Gap {
 	gaps := []Gap{}
 	s = cmp.Or(s, &monitor.Safety{})
 	counts := slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil })
@@ -66,7 +68,7 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices InvoiceLanes, settings *config.
 		case verifying.Error != "":
 			add("What " + biller + " has counted in lane `%s`: its sums can't be compared.")
 		}
-		if text := invoices.gap(name, f.Now); text != "" && biller != "" {
+		if text := invoices.Gap(name, f.Now); text != "" && biller != "" {
 			invoiced = append(invoiced, Gap{Link: Invoiced, Lane: name, Text: text})
 		}
 	}
@@ -97,7 +99,7 @@ func unconfirmed(f *Flow, first time.Time, normal bool) []Gap {
 
 // verifying returns the lane's billing provider or "", and how its sums are compared: nil if they aren't. It asks the
 // relays' reports, or the settings if no relay reports.
-func (l *Lane) verifying(settings *config.Config) (_ string, v *monitor.Verifying) {
+func (l *Lane) verifying(settings *config.Config) (_ string, v *reconcile.Verifying) {
 	own := settings.Lanes[l.Lane]
 	for _, r := range l.Relays {
 		if r.Report != nil {
@@ -111,7 +113,7 @@ func (l *Lane) verifying(settings *config.Config) (_ string, v *monitor.Verifyin
 		return provider.Of(l.Settings.Type).Name, v
 	}
 	if settings.Confirms(l.Lane) {
-		v = &monitor.Verifying{}
+		v = &reconcile.Verifying{}
 	}
 	return provider.Of(own.Type).Name, v
 }

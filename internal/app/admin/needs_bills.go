@@ -113,41 +113,7 @@ func (g Group) exemplify(p problem.Case, items int64) problem.Case {
 
 // differences returns the hours that differ, and the usage that is held.
 func differences(s *monitor.Safety, provider string) (all []problem.Case) {
-	if s.Differ > 0 {
-		n := problem.Case{Code: "drift.hours", Level: problem.Warn, Broken: true, By: &s.Oldest[0].Closes, Text: agreeing(s.Differ, "hour differs", "hours differ") + " from " + provider + "'s sums."}
-		n.Subject = problem.Subject{Meter: s.Oldest[0].Meter, Customer: s.Oldest[0].Customer}
-		n.Amount = s.Oldest[0].Surplus.Abs().String()
-		if s.Differ >= monitor.Most {
-			n.Text = "At least " + n.Text
-		}
-		for i, d := range s.Oldest {
-			format := "%s has %s `%s` more"
-			if d.Surplus.IsNegative() {
-				format = "%s lacks %s `%s`"
-			}
-			var why string
-			if d.Refusal != "" {
-				format, why = "%s may have dropped %s `%s`", " ("+d.Refusal+")"
-			}
-			who := []string{"In one, " + provider, "; in another, it"}[i]
-			if s.Differ == 1 {
-				who = provider
-			}
-			n.Fix += fmt.Sprintf(format, who, d.Surplus.Abs(), d.Meter) + why
-		}
-		n.Fix += "."
-		if slices.ContainsFunc(s.Oldest, func(d monitor.Difference) bool { return d.Refusal != "" }) {
-			n.Fix += " `weir reconcile` says what to do."
-		} else {
-			n.Fix += " Run `weir reconcile list` to see which."
-		}
-		all = append(all, n)
-	}
-	if s.Dropped > 0 {
-		all = append(all, problem.Case{Code: "drift.dropped", Level: problem.Warn, Broken: true, Text: "Stripe has dropped " + agreeing(s.Dropped, "event", "events") + " after accepting.",
-			Fix: "Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage."})
-	}
-	all = append(all, streamProblems(s)...)
+	all = s.Findings.Cases(provider, monitor.Most)
 	return append(all, count.HeldCases(s.Held, s.Problems, payers.ViewFix(s.Problems))...)
 }
 
@@ -160,17 +126,7 @@ func unverifiable(f *Flow) (all []problem.Case) {
 		if i < 0 {
 			continue
 		}
-		v := l.Relays[i].Report.Verifying
-		n := problem.Case{Code: "unverified.sums", Level: problem.Warn, Cause: v.Error,
-			Fix:  "weir tries again by itself. If this lasts, check the lane's key and the provider's status page.",
-			Text: fmt.Sprintf("The items of lane `%s` can't be compared with %s's sums. They are still sent.", l.Lane, l.Provider())}.In(l.Lane)
-		if v.Denied {
-			n.Fix = "Grant the permission, or set `reconcile.enabled` to false."
-		}
-		if v.Denied && v.Required {
-			n.Level, n.Broken = problem.Bad, true
-		}
-		all = append(all, n)
+		all = append(all, l.Relays[i].Report.Verifying.Problem(l.Lane, l.Provider()))
 	}
 	return all
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
 )
 
@@ -97,7 +98,7 @@ func (f *Flow) followsFromPause(p problem.Case) bool {
 	if p.Is(providers.CredentialsRefused) {
 		return l.Paused.Paused == schedule.Unauthorized
 	}
-	return p.Code == "unverified.sums" || p.Is(periods.Failing, cutover.WatchFails, job.Overdue)
+	return p.Is(reconcile.SumsUnread, periods.Failing, cutover.WatchFails, job.Overdue)
 }
 
 // joinMeters returns the problems, with one for all meters that have the same problem and the same fix. That one keeps the

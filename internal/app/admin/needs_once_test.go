@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/relay"
 )
@@ -62,7 +63,7 @@ func TestPauseStandsForItsEffects(t *testing.T) {
 		"an outage":               {schedule.Unreachable, &now, "account.credentials_refused paused.lane periods.failing"},
 		"an outage without items": {schedule.Unreachable, nil, "account.credentials_refused paused.lane periods.failing periods.failing unverified.sums"},
 	} {
-		report := &monitor.LaneReport{Paused: tt.paused, Pause: &relay.Pause{Since: now}, Verifying: &monitor.Verifying{Error: "no"}}
+		report := &monitor.LaneReport{Paused: tt.paused, Pause: &relay.Pause{Since: now}, Verifying: &reconcile.Verifying{Error: "no"}}
 		lane := &Lane{Backlog: monitor.Backlog{Lane: "stripe", Since: tt.waiting}, Paused: report, Relays: []LaneRelay{{Report: report}}}
 		f := &Flow{Fleet: monitor.Fleet{Now: now, Relays: []monitor.Relay{{}}}, Lanes: []*Lane{lane}}
 		got := codesOfNeeds(needsOf(f, &monitor.Safety{Problems: effects}, &Waiting{}, nil))

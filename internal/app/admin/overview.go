@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
@@ -39,7 +39,7 @@ type Overview struct {
 	*Flow
 	Safety      *monitor.Safety `json:"safety"`
 	Queue       *Waiting        `json:"queue"`
-	Invoices    InvoiceLanes    `json:"invoices"`
+	Invoices    invoice.Lanes   `json:"invoices"`
 	InvoicesErr error           `json:"-"`
 	SafetyErr   error           `json:"-"`
 	QueueErr    error           `json:"-"`
@@ -75,7 +75,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	o := &Overview{Flow: f}
 	o.Safety, o.SafetyErr = monitor.ReadSafety(ctx, db, f.billing, f.messageLanes()...)
 	o.Queue, o.QueueErr = Queue(ctx, db)
-	o.Invoices, o.InvoicesErr = db.invoiceLanes(ctx)
+	o.Invoices, o.InvoicesErr = invoice.ReadLanes(ctx, db, db.Settings.First())
 	for _, l := range f.Lanes {
 		if !l.Runs() {
 			o.Unserved += *cmp.Or(l.Waiting, &l.Open)
@@ -113,13 +113,12 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
 	orderErr := db.noteOvertaken(ctx, queue, f, when != inspectNever)
-	questions, differing := db.invoiceQuestions(ctx, o.Invoices)
-	invoices, lines := db.invoiceProblems(ctx, differing)
-	o.Needs = needsOf(f, s, queue, append(invoices, questions...))
+	invoices, lines := o.Invoices.Problems(ctx, db)
+	o.Needs = needsOf(f, s, queue, invoices)
 	if orderErr != nil {
 		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken these", orderErr))
 	}
-	db.addUnbilled(ctx, o, s.Problems, lines, differing)
+	db.addUnbilled(ctx, o, s.Problems, lines)
 	// Usage has each customer's and meter's amount by now.
 	o.Needs = joinMeters(payers.JoinQuestions(o.Needs, db.Settings.Usage.Unbilled.Free))
 	o.Unverified = append(db.tableGaps(ctx), gapsOf(f, o.Safety, o.Invoices, db.Settings)...)
@@ -129,7 +128,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 
 // addUnbilled sets the Usage of an overview that has its Needs, and adds the problems of followed tables to those.
 // inspected are the Needs that come from the sources.
-func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []problem.Case, lines []store.Stored, differing InvoiceLanes) {
+func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []problem.Case, lines invoice.Unsettled) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
 	parts, heldItems, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
 	if o.Safety != nil {
@@ -137,7 +136,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []pr
 			parts = append(parts, h.Parts()...)
 		}
 	}
-	parts = append(parts, db.invoiceParts(lines, differing, parts, heldItems...)...)
+	parts = append(parts, lines.Parts(db.Settings.Label(), db.meterOf, parts, heldItems)...)
 	behind, behindErr := db.behindParts(ctx, o.Flow, o.Queue)
 	parts = append(parts, behind...)
 	var problems []problem.Case
@@ -171,7 +170,7 @@ func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (
 	if !o.Runs() {
 		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot))
 	}
-	db.addUnbilled(ctx, o, o.Needs, nil, nil)
+	db.addUnbilled(ctx, o, o.Needs, invoice.Unsettled{})
 	return o.Usage, o.UsageErr
 }
 
@@ -187,7 +186,7 @@ func (db *Database) Findings(ctx context.Context) (found []problem.Case) {
 	}
 	for _, g := range o.Unverified {
 		p := deliver.Unverified.New("", "%s", g.Text)
-		if g.Link == Invoiced && o.Invoices.of(g.Lane).Problem != "" && o.stoppedByProvider(g.Lane) == nil {
+		if g.Link == Invoiced && o.Invoices.Of(g.Lane).Problem != "" && o.stoppedByProvider(g.Lane) == nil {
 			p = p.As(problem.Warning)
 			p.Fix = "relays try again by themselves: see docs/billing/invoices.md for the permissions and requests that they need"
 		}

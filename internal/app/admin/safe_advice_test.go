@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -23,9 +22,6 @@ func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
 		if reason, held := strings.CutPrefix(k.Code, "held."); held {
 			all[k.Code] = count.HeldFor(reason).Fix
 		}
-	}
-	for _, fault := range []string{otherDifference, "billed_twice", "no_price", "no_subscription", refund} {
-		all["invoice."+fault] = wrongBill{fault: verdict.Code(fault), customers: []string{"cus_1"}}.problem().Fix
 	}
 	for code, advice := range all {
 		if enters.MatchString(advice) && !limits.MatchString(advice) {

@@ -42,8 +42,8 @@ func (o *Overview) harm() string {
 		return agreeing(twice, "item", "items") + " may be billed twice."
 	case slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(payers.Doubling) && p.Severity() == problem.Ticket }):
 		return "Two subscriptions bill the same usage."
-	case o.Invoices.differ() != "":
-		return o.Invoices.differ()
+	case o.Invoices.Differ() != "":
+		return o.Invoices.Differ()
 	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
 		return o.Flow.Provider() + "'s count differs from what weir sent."
 	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
@@ -53,7 +53,7 @@ func (o *Overview) harm() string {
 	case len(o.Usage.Uncounted()) > 0:
 		return "Some usage isn't counted or billed."
 	case o.Safety != nil && len(o.Safety.Unvouched) > 0:
-		return mayBeDropped(o.Safety.Unvouched)
+		return o.Safety.MayBeDropped()
 	}
 	return ""
 }

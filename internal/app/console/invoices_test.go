@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
 // line stores a result as a relay does.
@@ -25,7 +26,7 @@ VALUES ('stripe', 'test', $1, $2, '', 'tokens', $3, $4, $5, $6, '{}', $7::text::
 func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 	p := newPlant(t)
 	known := func(n int64) decimal.NullDecimal { return decimal.NewNullDecimal(decimal.NewFromInt(n)) }
-	p.reports(monitor.Report{Lanes: map[string]monitor.LaneReport{"stripe": {Verifying: &monitor.Verifying{}}}})
+	p.reports(monitor.Report{Lanes: map[string]monitor.LaneReport{"stripe": {Verifying: &reconcile.Verifying{}}}})
 	p.audit()
 	p.get("/invoices").has("No invoice line was compared yet")
 	p.get("/").has("but invoices aren't fully verified", "no relay has compared them")

@@ -17,11 +17,11 @@ import (
 func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Recorder {
 	c := w.Settings
 	recorder := &monitor.Recorder{DB: w.Pool, Status: w.relay.Status, Redact: c.Redact, Logger: w.log}
-	recorder.Verifying = func(lane string) *monitor.Verifying {
+	recorder.Verifying = func(lane string) *reconcile.Verifying {
 		if !c.Confirms(lane) {
 			return nil
 		}
-		return monitor.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
+		return reconcile.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
 	}
 	auditor := &queue.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c}
 	watched := admin.Of(w.with.All, w.Database, w.log)

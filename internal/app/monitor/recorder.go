@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -26,7 +27,7 @@ type Recorder struct {
 	// Usage is nil if the relay has no meters.
 	Usage func() count.Status
 	// Verifying returns nil for a lane that isn't compared with its provider. It may be nil itself.
-	Verifying func(lane string) *Verifying
+	Verifying func(lane string) *reconcile.Verifying
 	// Problems returns those of the Report. It may be nil.
 	Problems func() []problem.Case
 	// Redact removes secrets from the texts of errors.
@@ -85,7 +86,7 @@ func (r *Recorder) sample() *sample {
 		s.usage = new(r.Usage())
 	}
 	if r.Verifying != nil {
-		s.verifying = map[string]*Verifying{}
+		s.verifying = map[string]*reconcile.Verifying{}
 		for _, l := range s.Lanes {
 			s.verifying[l.Name] = r.Verifying(l.Name)
 		}

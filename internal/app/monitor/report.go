@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -83,7 +84,7 @@ type LaneReport struct {
 	// OldItems is why the lane can't ask the provider about its old items, or "".
 	OldItems string `json:"old_items,omitempty"`
 	// Verifying is nil unless the relay compares the lane's items with the provider's sums.
-	Verifying *Verifying `json:"verifying,omitempty"`
+	Verifying *reconcile.Verifying `json:"verifying,omitempty"`
 
 	Concurrency int           `json:"concurrency"`
 	Batch       int           `json:"batch"`
@@ -99,8 +100,8 @@ type sample struct {
 	relay.Status
 	at        time.Time
 	usage     *count.Status
-	verifying map[string]*Verifying     // by lane
-	responses map[string]responsiveness // likewise
+	verifying map[string]*reconcile.Verifying // by lane
+	responses map[string]responsiveness       // likewise
 }
 
 func (s *sample) streams() bool { return s.Stream != nil && s.Stream.Mode == replication.Streaming }
@@ -145,7 +146,7 @@ func (s *sample) report(earlier *sample, redact func(string) string) Report {
 		lane.OpenFrom = l.OpenFrom - l.OpenFrom%openFromStep
 		lane.OldItems = clean(l.OldItems)
 		if v := s.verifying[l.Name]; v != nil {
-			lane.Verifying = &Verifying{Required: v.Required, Error: clean(v.Error), Denied: v.Denied}
+			lane.Verifying = &reconcile.Verifying{Required: v.Required, Error: clean(v.Error), Denied: v.Denied}
 		}
 		r.Lanes[l.Name] = lane
 	}

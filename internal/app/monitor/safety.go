@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/shopspring/decimal"
-
 	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/closing"
@@ -16,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -38,16 +37,7 @@ type Safety struct {
 	// the provider may forget the first uncertain item.
 	Closes *time.Time `json:"closes"`
 	Resend *time.Time `json:"resend"`
-	// Differ is how many hours differ from the provider's sums, and Oldest the first two.
-	Differ int64        `json:"differ"`
-	Oldest []Difference `json:"oldest_differences"`
-	Agree  int64        `json:"agree"` // in the last 48 hours
-	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
-	Dropped int64 `json:"dropped,omitempty"`
-	// Unvouched is the usage that Stripe's stream may have dropped, until the sums have told.
-	Unvouched []unvouched.Usage `json:"unvouched,omitempty"`
-	// ReportsRefused has the lanes whose keys may not read Stripe's error reports.
-	ReportsRefused []audit.ReportsRefusal `json:"reports_refused,omitempty"`
+	reconcile.Findings
 	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
 	// that waits for it.
 	Compared    []string          `json:"compared"`
@@ -57,15 +47,6 @@ type Safety struct {
 	Follows bool `json:"follows_tables,omitempty"`
 	// Problems are those of the relays' latest inspection, or nil if the next one is overdue.
 	Problems []problem.Case `json:"problems"`
-}
-
-// Difference is what the provider has more in an hour; negative if it has less.
-type Difference struct {
-	Meter    string          `json:"meter"`
-	Customer string          `json:"customer"`
-	Surplus  decimal.Decimal `json:"surplus"`
-	Refusal  string          `json:"refusal,omitempty"` // why it gives no sum at all
-	Closes   time.Time       `json:"closes"`
 }
 
 // heldSQL reads the 20 meters and reasons that have waited longest.

@@ -48,6 +48,14 @@ func Plural[N int | int64](n N, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
+// Agreeing writes a count with the words that agree with it.
+func Agreeing[N int | int64](n N, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return Thousands(fmt.Sprint(n)) + " " + many
+}
+
 // ParseDuration reads Go's durations, such as 1h30m, and whole days, such as 40d.
 func ParseDuration(s string) (time.Duration, error) {
 	if days, ok := strings.CutSuffix(s, "d"); ok {

@@ -79,7 +79,7 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return l.Refund.Currency != "" }) {
 				w.Say("After you have paid a refund, record it with weir invoices write-off --billed-by-hand.")
 			}
-			w.Say("%s", admin.SettledByHand)
+			w.Say("%s", invoice.SettledByHand)
 			return cmp.Or(kit.Findings(len(lines)), absent)
 		},
 	}

@@ -5,15 +5,15 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 // invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.
 type invoicesPage struct {
-	Lanes admin.InvoiceLanes
+	Lanes invoice.Lanes
 	Total store.Summary
 	Query url.Values
 	Lines []store.Stored

@@ -117,7 +117,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 		log.Error("reconcile: the database refuses to change some items", "error", err)
 	case errors.Is(err, ErrNotCompared): // trying again costs no request
 		log.Error("reconcile: nothing is confirmed or corrected", "error", err, "retrying", true,
-			"problem", "unverified.sums")
+			"problem", SumsUnread.Code)
 	default:
 		level := slog.LevelError
 		if l.backoff > 1 { // the log has the first failure, and weir status the latest
@@ -128,7 +128,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 		wait = time.Duration(l.backoff) * l.config.Interval
 		next = min(2*l.backoff, maxPause)
 		log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait,
-			"problem", "unverified.sums")
+			"problem", SumsUnread.Code)
 	}
 	l.backoff = next
 	l.due = time.Now().Add(wait)

@@ -150,7 +150,7 @@ func LogRound(l *lane.Lane, findings []Comparison, confirmed, requests int) {
 		l.Config.Logger.Warn("reconcile: the provider's sum differs from weir's",
 			"customer", f.Customer, "meter", f.Meter, "hour", f.Hour.Format(time.RFC3339), "mode", f.Mode,
 			"more", f.Side(), "expected", f.Expected.String(), "found", f.Found.String(), "candidates", len(f.Candidates), "hint", "run weir reconcile",
-			"problem", "drift.hours")
+			"problem", HoursDiffer.Code)
 	}
 	if requests > 0 {
 		l.Config.Logger.Info("reconcile: round done", "requests", requests, "buckets", len(findings), "confirmed", confirmed, "differ", differ)

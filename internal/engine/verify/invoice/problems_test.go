@@ -1,4 +1,4 @@
-package admin
+package invoice
 
 import (
 	"strings"
@@ -20,6 +20,18 @@ func TestAdviceNamesALimitThatIsTooLow(t *testing.T) {
 			line.PolicyNote = settle.Verdict{OnlyAboveLimit: aboveLimit}.Why()
 			if fix := wrongBills([]store.Stored{line})[0].problem().Fix; strings.Contains(fix, "write_off_up_to") != aboveLimit {
 				t.Errorf("%q, above the limit %t: %s", cause, aboveLimit, fix)
+			}
+		}
+	}
+}
+
+// weir can't see what a person bills or refunds by hand. So such advice must say when not to.
+func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
+	for _, faults := range []map[verdict.Code]lineFault{lineFaults, sharedFaults} {
+		for fault := range faults {
+			p := wrongBill{fault: fault, customers: []string{"cus_1"}}.problem()
+			if !strings.Contains(p.Fix, SettledByHand) || p.Code != "invoice."+string(fault) {
+				t.Errorf("%s: got %+v", fault, p)
 			}
 		}
 	}

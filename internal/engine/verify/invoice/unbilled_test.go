@@ -1,11 +1,10 @@
-package admin
+package invoice
 
 import (
 	"testing"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
@@ -14,7 +13,7 @@ import (
 
 // Two lines lack 100 each, for one cause. Whatever else lists that usage, it is added up once.
 func TestUsageOfALineIsAddedUpOnce(t *testing.T) {
-	db := &Database{Settings: &config.Config{}}
+	meterOf := func(event string) string { return event }
 	for name, c := range map[string]struct {
 		cause                           verdict.Code
 		reason, customer, amount, total string
@@ -34,7 +33,8 @@ func TestUsageOfALineIsAddedUpOnce(t *testing.T) {
 		line.Causes = []verdict.Cause{{Code: c.cause, Quantity: line.Lacks.Neg()}}
 		share := unbilled.Share{Customer: c.customer, Quantity: unbilled.QuantityOf(c.amount)}
 		parts := []unbilled.Part{{Meter: "tokens", Reason: c.reason, Share: share}}
-		parts = append(parts, db.invoiceParts([]store.Stored{line, line}, InvoiceLanes{{Unsettled: 2}}, parts)...)
+		unsettled := Unsettled{lanes: Lanes{{Unsettled: 2}}, lines: []store.Stored{line, line}}
+		parts = append(parts, unsettled.Parts("", meterOf, parts, nil)...)
 		if got := unbilled.Add(parts).Totals(); len(got) != 1 || got[0].Quantity.String() != c.total {
 			t.Errorf("%s: got %v, want %s", name, got, c.total)
 		}

@@ -1,4 +1,4 @@
-package admin
+package invoice
 
 import (
 	"slices"
@@ -8,26 +8,25 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
-// invoiceParts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
+// Parts returns what the lines lack that wait for a person, without the usage that the earlier parts have.
 // If a line lacks 100, of which 70 are a quarantined item's, its part is 30. What it lacks of held items has a part
-// of its own.
-func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earlier []unbilled.Part, heldItems ...unbilled.Part) (parts []unbilled.Part) {
+// of its own. database is the label of this one, and meterOf returns weir's name for a provider's meter.
+func (u Unsettled) Parts(database string, meterOf func(string) string, earlier, heldItems []unbilled.Part) (parts []unbilled.Part) {
 	const why = "An invoice line differs from the usage"
 	listed := listedIn(earlier)
 	held := listedIn(heldItems)
 	read := 0
-	for i, l := range lines {
-		for _, b := range wrongBills(lines[i : i+1]) {
+	for i, l := range u.lines {
+		for _, b := range wrongBills(u.lines[i : i+1]) {
 			read++
-			meter := db.meterOf(l.Meter)
+			meter := meterOf(l.Meter)
 			lacks := b.lacks
 			for _, c := range l.Causes {
 				amount := overlap(lacks, c.Quantity.Neg())
-				if !inOtherQueue(c, db.Settings.Label()) {
+				if !inOtherQueue(c, database) {
 					taken := listed.take(meter, c.Code, l.Line, amount)
 					onHold := held.take(meter, c.Code, l.Line, amount.Sub(taken))
 					if !onHold.IsZero() {
@@ -42,11 +41,11 @@ func (db *Database) invoiceParts(lines []store.Stored, lanes InvoiceLanes, earli
 				continue
 			}
 			share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(lacks.String()), Rows: 1}
-			parts = append(parts, unbilled.Part{Meter: meter, Reason: "invoice." + string(b.fault), Why: why, Share: share})
+			parts = append(parts, unbilled.Part{Meter: meter, Reason: b.described().kind.Code, Why: why, Share: share})
 		}
 	}
-	if read < lanes.Total().Unsettled {
-		parts = append(parts, unbilled.Part{Reason: "invoice." + otherDifference, Why: why, Share: unbilled.UnknownRest})
+	if read < u.lanes.Total().Unsettled {
+		parts = append(parts, unbilled.Part{Reason: Differs.Code, Why: why, Share: unbilled.UnknownRest})
 	}
 	return parts
 }

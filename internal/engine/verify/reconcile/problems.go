@@ -1,0 +1,162 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/core/unvouched"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
+)
+
+var verification = problem.Topic{Check: "verification"}
+
+// The kinds of sums that differ, or aren't compared.
+var (
+	HoursDiffer   = compare.HoursDiffer
+	EventsDropped = compare.Drifts.Declare(problem.Kind{Code: "drift.dropped", Severity: problem.Ticket,
+		Title: "Stripe has dropped events after accepting them",
+		Cause: "An error report counts more events than it names, so only the sums can find their items."})
+	SumsUnread = verification.Declare(problem.Kind{Code: "unverified.sums", Severity: problem.Ticket,
+		Title: "The provider's sums can't be compared",
+		Cause: "The key may not read meter event summaries, or the provider fails."})
+	Streamed = verification.Declare(problem.Kind{Code: "unverified.streamed", Severity: problem.Note,
+		Title: "Stripe's stream may have dropped items",
+		Cause: "They took the stream just before Stripe refused a single call of their customer or meter."})
+	ReportsUnread = verification.Declare(problem.Kind{Code: "unverified.reports", Severity: problem.Warning,
+		Title: "Stripe's error reports can't be read", Cause: "The key may not read events."})
+)
+
+// Findings is what the comparisons of all lanes have left open.
+type Findings struct {
+	// Differ is how many hours differ from the provider's sums, and Oldest the first two.
+	Differ int64        `json:"differ"`
+	Oldest []Difference `json:"oldest_differences"`
+	Agree  int64        `json:"agree"` // in the last 48 hours
+	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
+	Dropped int64 `json:"dropped,omitempty"`
+	// Unvouched is the usage that Stripe's stream may have dropped, until the sums have told.
+	Unvouched []unvouched.Usage `json:"unvouched,omitempty"`
+	// ReportsRefused has the lanes whose keys may not read Stripe's error reports.
+	ReportsRefused []audit.ReportsRefusal `json:"reports_refused,omitempty"`
+}
+
+// Difference is what the provider has more in an hour; negative if it has less.
+type Difference struct {
+	Meter    string          `json:"meter"`
+	Customer string          `json:"customer"`
+	Surplus  decimal.Decimal `json:"surplus"`
+	Refusal  string          `json:"refusal,omitempty"` // why it gives no sum at all
+	Closes   time.Time       `json:"closes"`
+}
+
+// Cases returns the problems among them. most is where their counts end.
+func (f *Findings) Cases(provider string, most int64) (all []problem.Case) {
+	if f.Differ > 0 {
+		all = append(all, f.differingHours(provider, most))
+	}
+	if f.Dropped > 0 {
+		p := EventsDropped.New(
+			"Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage.",
+			"Stripe has dropped %s after accepting.", units.Agreeing(f.Dropped, "event", "events"))
+		all = append(all, p)
+	}
+	if len(f.Unvouched) > 0 {
+		all = append(all, Streamed.New(
+			"Relays compare them with Stripe's sums once their hour is over. Those that it lacks then wait in `weir queue`, "+
+				"for `weir replace`. Don't send them again before.",
+			"%s They took its stream just before it refused a single call.", f.MayBeDropped()))
+	}
+	for _, r := range f.ReportsRefused {
+		severity, effect := problem.Note, "So its items wait for single calls, instead of taking the stream."
+		if r.Needed {
+			severity, effect = problem.Warning, "So only the sums and the invoices show which events Stripe drops."
+		}
+		all = append(all, ReportsUnread.New(
+			"Give the key the permission to read events, or use a secret key. Relays notice that by themselves.",
+			"The key of lane `%s` may not read Stripe's error reports. %s", r.Lane, effect).In(r.Lane).As(severity))
+	}
+	return all
+}
+
+func (f *Findings) differingHours(provider string, most int64) problem.Case {
+	var examples string
+	next := "Run `weir reconcile list` to see which."
+	for i, d := range f.Oldest {
+		who := []string{"In one, " + provider, "; in another, it"}[i]
+		if f.Differ == 1 {
+			who = provider
+		}
+		amount := fmt.Sprintf("%s `%s`", d.Surplus.Abs(), d.Meter)
+		switch {
+		case d.Refusal != "":
+			examples += who + " may have dropped " + amount + " (" + d.Refusal + ")"
+			next = "`weir reconcile` says what to do."
+		case d.Surplus.IsNegative():
+			examples += who + " lacks " + amount
+		default:
+			examples += who + " has " + amount + " more"
+		}
+	}
+	hours := units.Agreeing(f.Differ, "hour differs", "hours differ")
+	if f.Differ >= most {
+		hours = "At least " + hours
+	}
+	first := f.Oldest[0]
+	p := HoursDiffer.New(examples+". "+next, "%s from %s's sums.", hours, provider)
+	p.Subject = problem.Subject{Meter: first.Meter, Customer: first.Customer}
+	p.Amount = first.Surplus.Abs().String()
+	p.By = &first.Closes
+	return p
+}
+
+// MayBeDropped names the Unvouched usage in a sentence.
+func (f *Findings) MayBeDropped() string {
+	var items int64
+	var amounts []string
+	for _, u := range f.Unvouched {
+		items += u.Items
+		amounts = append(amounts, fmt.Sprintf("%s of %s", u.Amount, u.Meter))
+	}
+	return fmt.Sprintf("Stripe may have dropped %s (%s).", units.Agreeing(items, "item", "items"), strings.Join(amounts, ", "))
+}
+
+// Verifying is how a relay gets on with comparing a lane's items with the provider's sums.
+type Verifying struct {
+	// Required reports that a setting asks for it. Otherwise it is on by default.
+	Required bool `json:"required,omitempty"`
+	// Error is why the latest round failed, or "". Denied reports that the key or the role lacks a permission.
+	Error  string `json:"error,omitempty"`
+	Denied bool   `json:"denied,omitempty"`
+}
+
+// VerifyingAfter returns the state after a round that ended with err.
+func VerifyingAfter(err error, required bool) *Verifying {
+	v := &Verifying{Required: required, Denied: errors.Is(err, ErrDenied) || pgerr.Missing(err)}
+	if err != nil {
+		v.Error = strings.ReplaceAll(err.Error(), "\n", "; ") // errors.Join makes lines
+	}
+	return v
+}
+
+// Problem returns the case of a lane whose latest round has failed.
+func (v *Verifying) Problem(lane, provider string) problem.Case {
+	fix := "weir tries again by itself. If this lasts, check the lane's key and the provider's status page."
+	if v.Denied {
+		fix = "Grant the permission, or set `reconcile.enabled` to false."
+	}
+	p := SumsUnread.New(fix, "The items of lane `%s` can't be compared with %s's sums. They are still sent.", lane, provider)
+	p.Lane = lane
+	p.Cause = v.Error
+	if v.Denied && v.Required {
+		return p
+	}
+	return p.As(problem.Warning)
+}
