@@ -113,7 +113,6 @@ func (g Group) exemplify(p problem.Case, items int64) problem.Case {
 
 // differences returns the hours that differ, and the usage that is held.
 func differences(s *monitor.Safety, provider string) (all []problem.Case) {
-	all = s.Findings.Cases(provider, monitor.Most)
 	return append(all, count.HeldCases(s.Held, s.Problems, payers.ViewFix(s.Problems))...)
 }
 
@@ -126,7 +125,7 @@ func unverifiable(f *Flow) (all []problem.Case) {
 		if i < 0 {
 			continue
 		}
-		all = append(all, l.Relays[i].Report.Verifying.Problem(l.Lane, l.Provider()))
+		all = append(all, l.Relays[i].Report.Verifying.Problem(l.Lane, l.Provider(), f.Now))
 	}
 	return all
 }

@@ -30,8 +30,8 @@ INSERT INTO weir.reports VALUES (to_timestamp(1), '', now() + interval '1 day',
 INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'far', now(), 0);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', '', '', now(), now(), '{7,8}');
 INSERT INTO weir.subscriptions (name, snapshot) VALUES ('orders', pg_current_snapshot());
-INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
-VALUES ('stripe', 'test', 'tokens', 'cus_1', '2026-01-01Z', 'sum', 5, 7, 'provider', '', '[]', now());
+INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at, found_at)
+VALUES ('stripe', 'test', 'tokens', 'cus_1', '2026-01-01Z', 'sum', 5, 7, 'provider', '', '[]', now(), now() - interval '1 day');
 INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
 VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs', '{}', '{}', 7)`)
 	stage(t, db, "deleted", machine.Confirmed)

@@ -304,6 +304,7 @@ func TestReportNamesABatch(t *testing.T) {
 	m.settled("3 accepted")
 	publish()
 	bills(t, m.stripe, "tokens 2")
+	m.db.Exec(t, `UPDATE weir.suspects SET reported_at = now() - interval '1 day'`)
 	expect(t, diagnose(m.cli, exitFindings), "bills", doctor.Fail, "Stripe has dropped 1 event")
 	m.run("top").wants(exitOK, "Stripe has dropped 1 event")
 

@@ -91,6 +91,7 @@ func TestMetronomeSums(t *testing.T) {
 	m.reaches(m.db, "a accepted, b confirmed, c confirmed, d confirmed, e accepted, f accepted", "reconcile", "--apply")
 	m.run("reconcile").wants(exitFindings, "Metronome has 5 more", "no customer with this id or ingest alias", "no billable metric")
 	m.run("status").wants(exitOK, "Metronome's sums differ from weir's in 3 hours")
+	m.db.Exec(t, `UPDATE weir.drifts SET found_at = now() - interval '1 day'`)
 	if r := m.run("doctor").wants(exitFindings, "3 hours differ from Metronome's sums"); strings.Contains(r.stdout, "Stripe") {
 		t.Errorf("doctor speaks of Stripe:\n%s", r.stdout)
 	}

@@ -21,7 +21,7 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 		if !c.Confirms(lane) {
 			return nil
 		}
-		return reconcile.VerifyingAfter(reconcilers[lane].Failure(), c.ReconcileRequired())
+		return reconcilers[lane].Verifying(c.ReconcileRequired())
 	}
 	auditor := &queue.Auditor{DB: w.Pool, Changes: recorder.Changes, Settings: c}
 	watched := admin.Of(w.with.All, w.Database, w.log)

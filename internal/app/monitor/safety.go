@@ -92,6 +92,8 @@ WITH audits AS (
     SELECT at, result FROM weir.audits WHERE kind = 'items' AND next_at > now() - interval '26 hours'
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + inspect.DiffersSQL + ` LIMIT $1::integer
+), dropped AS (
+    SELECT events, reported_at FROM weir.suspects s WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + ` LIMIT $1::integer
 ), resent AS (
     SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer
 )
@@ -124,6 +126,7 @@ SELECT (SELECT at FROM latest) AS audited,
        (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
           FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
        (SELECT count(*) FROM drifts) AS differ,
+       (SELECT min(found_at) FROM drifts) AS differ_since,
        (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closing.AtSQL + `))
           FROM (SELECT exporter AS lane, meter, customer, found - expected AS surplus, CASE side WHEN 'unclear' THEN why END AS refusal, hour AS since,
                        coalesce((SELECT tenant_key FROM weir.customers c WHERE hashtext(c.customer) = hashtext(d.customer) AND c.customer = d.customer LIMIT 1), customer) AS tenant
@@ -136,8 +139,8 @@ SELECT (SELECT at FROM latest) AS audited,
                    AND (exporter, mode, meter, customer, hour) NOT IN (SELECT exporter, mode, meter, customer, hour FROM drifts)
                  ORDER BY hour
                  LIMIT $1::integer) b) AS agree,
-       (SELECT sum(greatest(events, 1))
-          FROM (SELECT events FROM weir.suspects s WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + ` LIMIT $1::integer) s) AS dropped,
+       (SELECT sum(greatest(events, 1)) FROM dropped) AS dropped,
+       (SELECT min(reported_at) FROM dropped) AS dropped_since,
        (` + unvouched.UsageSQL + `) AS unvouched,
        (` + audit.ReportsRefusalsSQL + `) AS reports_refused,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,

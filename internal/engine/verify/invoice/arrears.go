@@ -37,15 +37,16 @@ func (in Inspector) Sources() []problem.Source {
 type arrears struct {
 	Lane     string
 	Cause    string     // why the latest round of invoices was incomplete
-	Invoices *time.Time // when they were last compared, if rounds have failed for a day since
+	Invoices *time.Time // when they were last compared or first tried, if rounds have failed for a day since
 	Sums     *time.Time // since when an item waits, if that is a week and invoices were never compared
 	Proofs   *time.Time // since when the items of a line are due, if rounds have left them for a day
 }
 
 const arrearsSQL = `
 SELECT exporter, coalesce(invoices_problem, ''),
-       CASE WHEN invoices_problem IS NOT NULL AND invoices_at < least(invoices_next_at, now()) - interval '26 hours'
-            THEN invoices_at END,
+       (SELECT since
+          FROM coalesce(invoices_at, (SELECT at FROM weir.audits WHERE kind = 'failing/invoices/' || r.exporter)) since
+         WHERE invoices_problem IS NOT NULL AND since < least(invoices_next_at, now()) - interval '26 hours'),
        (SELECT min(oldest)
           FROM (SELECT * FROM weir.awaiting ORDER BY id LIMIT 1000) a
          WHERE r.invoices_at IS NULL

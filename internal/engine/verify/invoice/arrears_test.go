@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -23,8 +24,12 @@ func TestVerificationBehind(t *testing.T) {
 		VALUES ('stripe', 'test', 'm', 'c', now() - interval '50 days', now() - interval '50 days', '{1}');
 		INSERT INTO weir.invoice_lines (exporter, mode, customer, invoice, part, meter, period_start, period_end, status, result, facts, lacks)
 		VALUES ('stripe', 'test', 'c', 'in_1', '', 'm', now(), now(), 'equal', '{}', '{}', 0)`)
+	if _, err := audit.NoteRound(t.Context(), db.Pool(), "invoices/stripe", true); err != nil {
+		t.Fatal(err)
+	}
 	for _, step := range []struct{ update, want string }{
 		{update: `reconcilers SET invoices_problem = 'no permission'`, want: "sums_behind"},
+		{update: `audits SET at = now() - interval '2 days'`, want: "invoices_behind"}, // although they never were compared
 		{update: `reconcilers SET invoices_at = now() - interval '2 days'`, want: "invoices_behind"},
 		{update: `reconcilers SET invoices_at = now() - interval '1 hour'`},
 		{update: `invoice_lines SET prove_at = now() - interval '2 days'`, want: "confirmation_behind"},

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/turn"
@@ -162,6 +163,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
 	r.tell(ctx, out.Problem)
+	_, _ = audit.NoteRound(ctx, k.DB, "invoices/"+k.Lane, out.Problem != "") // endErr says if the database fails
 	if err != nil {
 		return out, err
 	}

@@ -56,14 +56,18 @@ func (in Inspector) Sources() []problem.Source {
 func (in Inspector) checkUnconfirmable(ctx context.Context, cases *problem.Found) error {
 	var lane string
 	var n int
+	var recent bool // a deploy may yet bring the mapping
 	err := fetch.Rows(ctx, in.DB, "count unreadable items", `
-SELECT exporter, sum(cardinality(a.items))
+SELECT exporter, sum(cardinality(a.items)), min(a.oldest) > now() - interval '1 hour'
   FROM weir.reconcilers r, unnest('{live,test}'::text[]) m (mode),
-       LATERAL (SELECT items FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
+       LATERAL (SELECT items, oldest FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
  GROUP BY 1
- ORDER BY 1`).Each([]any{&lane, &n}, func() error {
-		cases.Add(Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
+ ORDER BY 1`).Each([]any{&lane, &n, &recent}, func() error {
+		p := cases.Add(Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
+		if recent {
+			*p = p.As(problem.Warning)
+		}
 		return nil
 	})
 	if pgerr.Missing(err) { // a relay that doesn't reconcile need not read them

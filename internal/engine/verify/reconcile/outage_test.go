@@ -47,3 +47,25 @@ func TestDeniedRoundEndsWithTheGrant(t *testing.T) {
 	}
 	r.states(machine.Confirmed, ids...)
 }
+
+// Relays take turns, so one must know since when the rounds of all have failed.
+func TestFailureLastsAcrossRelays(t *testing.T) {
+	r := newRig(t, sandbox.Config{})
+	r.config.Interval = time.Microsecond
+	r.send(usage{customer: "cus_1", meter: "tokens", value: "5"})
+	failingSince := func(down bool) *time.Time {
+		r.sandbox.Down(down)
+		c := r.reconciler()
+		_ = c.Steps()(t.Context()) // Verifying has the error
+		return c.Verifying(false).Since
+	}
+	first, second := failingSince(true), failingSince(true)
+	if first == nil || second == nil || !first.Equal(*second) {
+		t.Fatalf("the rounds fail since %v, and then since %v", first, second)
+	}
+	failingSince(false)
+	r.send(usage{customer: "cus_2", meter: "tokens", value: "5"})
+	if again := failingSince(true); again == nil || !again.After(*first) {
+		t.Errorf("after a round that worked, they fail since %v, and before since %v", again, first)
+	}
+}

@@ -40,6 +40,9 @@ type Findings struct {
 	Differ int64        `json:"differ"`
 	Oldest []Difference `json:"oldest_differences"`
 	Agree  int64        `json:"agree"` // in the last 48 hours
+	// DifferSince and DroppedSince are when the first of them was found.
+	DifferSince  *time.Time `json:"differ_since,omitempty"`
+	DroppedSince *time.Time `json:"dropped_since,omitempty"`
 	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
 	Dropped int64 `json:"dropped,omitempty"`
 	// Unvouched is the usage that Stripe's stream may have dropped, until the sums have told.
@@ -58,15 +61,15 @@ type Difference struct {
 }
 
 // Cases returns the problems among them. most is where their counts end.
-func (f *Findings) Cases(provider string, most int64) (all []problem.Case) {
+func (f *Findings) Cases(provider string, most int64, now time.Time) (all []problem.Case) {
 	if f.Differ > 0 {
-		all = append(all, f.differingHours(provider, most))
+		all = append(all, patient(f.differingHours(provider, most), f.DifferSince, now, sumsCatchUp))
 	}
 	if f.Dropped > 0 {
 		p := EventsDropped.New(
 			"Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage.",
 			"Stripe has dropped %s after accepting.", units.Agreeing(f.Dropped, "event", "events"))
-		all = append(all, p)
+		all = append(all, patient(p, f.DroppedSince, now, sumsCatchUp))
 	}
 	if len(f.Unvouched) > 0 {
 		all = append(all, Streamed.New(
@@ -135,19 +138,23 @@ type Verifying struct {
 	// Error is why the latest round failed, or "". Denied reports that the key or the role lacks a permission.
 	Error  string `json:"error,omitempty"`
 	Denied bool   `json:"denied,omitempty"`
+	// Since is when the first round failed that none has worked after, of any relay.
+	Since *time.Time `json:"since,omitempty"`
 }
 
-// VerifyingAfter returns the state after a round that ended with err.
-func VerifyingAfter(err error, required bool) *Verifying {
+// Verifying returns the state after the latest round.
+func (r *Reconciler) Verifying(required bool) *Verifying {
+	err := r.Failure()
 	v := &Verifying{Required: required, Denied: errors.Is(err, ErrDenied) || pgerr.Missing(err)}
 	if err != nil {
 		v.Error = strings.ReplaceAll(err.Error(), "\n", "; ") // errors.Join makes lines
+		v.Since = r.failingSince.Load()
 	}
 	return v
 }
 
 // Problem returns the case of a lane whose latest round has failed.
-func (v *Verifying) Problem(lane, provider string) problem.Case {
+func (v *Verifying) Problem(lane, provider string, now time.Time) problem.Case {
 	fix := "weir tries again by itself. If this lasts, check the lane's key and the provider's status page."
 	if v.Denied {
 		fix = "Grant the permission, or set `reconcile.enabled` to false."
@@ -158,5 +165,22 @@ func (v *Verifying) Problem(lane, provider string) problem.Case {
 	if v.Denied && v.Required {
 		return p
 	}
-	return p.As(problem.Warning)
+	return patient(p, v.Since, now, failuresPass)
+}
+
+// These say how long a case may last without needing anybody.
+const (
+	// sumsCatchUp is for differences: the provider's sums follow the events with a delay.
+	sumsCatchUp = 24 * time.Hour
+	// failuresPass is for rounds that fail.
+	failuresPass = time.Hour
+)
+
+// patient returns a case as a warning, until it has lasted for some time.
+func patient(p problem.Case, since *time.Time, now time.Time, patience time.Duration) problem.Case {
+	p.Since = since
+	if since == nil || now.Sub(*since) < patience {
+		return p.As(problem.Warning)
+	}
+	return p
 }

@@ -36,9 +36,10 @@ type Reconciler struct {
 	lookups  customers.Lookups
 	relisted map[string]int64 // see rounds.Round
 
-	succeeded  atomic.Int64              // rounds
-	failedTurn atomic.Pointer[turn.Turn] // of the latest round that failed
-	unresolved atomic.Bool               // a gauge shows something that a person may settle at any time
+	succeeded    atomic.Int64              // rounds
+	failedTurn   atomic.Pointer[turn.Turn] // of the latest round that failed
+	failingSince atomic.Pointer[time.Time] // when that round ended, all had failed since then
+	unresolved   atomic.Bool               // a gauge shows something that a person may settle at any time
 
 	mu      sync.Mutex // guards failure
 	failure error      // of the latest RunIfDue in Run

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
@@ -157,29 +158,32 @@ const maxPause = 8
 // RunIfDue runs a round if one is due and no other process runs it. It returns the time until the next one. For a database
 // other than the first it only keeps the gauges, and checks that rounds are run.
 func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err error) {
-	defer func(ctx context.Context) { err = errors.Join(err, r.updateGauges(ctx)) }(ctx)
+	defer func() { err = errors.Join(err, r.updateGauges(ctx)) }()
 	if !r.lane.First() {
 		return r.config.Interval, r.overdue(ctx)
 	}
-	ctx, cancel := r.lane.Bound(ctx)
+	bounded, cancel := r.lane.Bound(ctx)
 	defer cancel()
 	if r.config.OnlyInDoubt {
-		if any, err := repair.HasWork(ctx, r.lane); err != nil || !any {
+		if any, err := repair.HasWork(bounded, r.lane); err != nil || !any {
 			return r.config.Interval, err
 		}
 	}
-	taken, err := r.lane.RoundTurns(r.config.DB).Take(ctx, nil)
+	taken, err := r.lane.RoundTurns(r.config.DB).Take(bounded, nil)
 	if err != nil {
 		return r.config.Interval, fetch.Wrap("start a round", err)
 	}
 	if taken.Mine {
-		if err = r.round(ctx); err != nil {
+		if err = r.round(bounded); err != nil {
 			r.metrics.failed.Inc()
 			r.failedTurn.Store(&taken)
 		} else {
 			r.metrics.done.Inc()
 			r.succeeded.Add(1)
 		}
+		// If the database can't note this, relays report that it fails.
+		since, _ := audit.NoteRound(ctx, r.config.DB, "sums/"+r.config.Exporter, err != nil)
+		r.failingSince.Store(since)
 	}
 	return min(taken.Wait, r.config.Interval), err
 }
