@@ -27,7 +27,7 @@
 // have sent it, or if a person has rejected it without evidence.
 //
 // A rejected item stays rejected: replace abandons it and enqueues a copy, in one transaction. In a lane that bills, it
-// refuses usage that is written off, and needs --may-bill-twice if a producer has enqueued since the item was sent.
+// refuses usage that is written off, and needs --may-bill-twice if a later item looks like a repeat of it.
 //
 // A standing hold without --lane covers all lanes. A requeue leaves its items alone, and a tenant's move takes it
 // along. An item isn't held if a relay is sending it as the hold begins, or if its transaction was open then. If such

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/inspect"
@@ -14,9 +15,21 @@ import (
 // items.
 type rejections struct {
 	settled   map[int64]bool   // items whose invoice line is written off
-	corrected map[int64]string // by item, why somebody may have inserted its correction
+	corrected map[int64]string // by item, why somebody may have recorded its usage again
 
 	unsendable map[int64]string // by item, why its replacement would be dropped too
+}
+
+// rejectedUsage is a rejected item of a lane that bills.
+type rejectedUsage struct {
+	Usage              // its Meter is the provider's, or "" if that is unknown
+	target       Usage // as the payload has it, with the customer and the meter of its replacement
+	id, original int64
+	lane, mode   string
+	tenant, kind string
+	ref          string // that of its original
+	enqueued     time.Time
+	dropped      *droppedUsage // nil unless the provider lacks its customer
 }
 
 // rejectedUsage returns those among the items that f selects. c is how they would be replaced.
@@ -35,8 +48,11 @@ func (db *Database) rejectedUsage(ctx context.Context, f inspect.Filter, types l
 				u.Meter = db.Settings.Features(r.Exporter)[u.Meter]
 			}
 		}
-		all = append(all, rejectedUsage{Usage: u, id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode, likeness: likenessOf(r),
-			dropped: c.dropped(r)})
+		all = append(all, rejectedUsage{
+			Usage: u, target: c.target(r), id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode,
+			tenant: r.TenantKey, kind: r.SubjectKind, ref: replaces.ReplaceAllString(r.SubjectRef, ""),
+			enqueued: r.InsertedAt, dropped: c.dropped(r),
+		})
 		return nil
 	})
 	return all, err
@@ -88,21 +104,15 @@ func (db *Database) rejections(ctx context.Context, f inspect.Filter, types lane
 		return nil, err
 	}
 	byLane := map[string][]rejectedUsage{}
-	dropped := map[string][]rejectedUsage{}
 	for _, it := range items {
-		if it.dropped != nil {
-			dropped[it.lane] = append(dropped[it.lane], it)
-		} else {
-			byLane[it.lane] = append(byLane[it.lane], it)
-		}
-	}
-	for _, items := range dropped {
-		if err := db.judgeDropped(ctx, items, found); err != nil {
-			return nil, err
-		}
+		byLane[it.lane] = append(byLane[it.lane], it)
 	}
 	for _, items := range byLane {
-		if err := db.noteCorrections(ctx, items, found.corrected); err != nil {
+		if err := db.noteRepeats(ctx, items, found.corrected); err != nil {
+			return nil, err
+		}
+		dropped := slices.DeleteFunc(items, func(it rejectedUsage) bool { return it.dropped == nil })
+		if err := db.judgeDropped(ctx, dropped, found); err != nil {
 			return nil, err
 		}
 	}

@@ -97,7 +97,7 @@ func (d *draft) resendChecks() []Answer {
 	twice := Answer{Question: d.twiceQuestion(), Answer: "Not through weir: they were refused, and none has a replacement. Abandon any that somebody has sent again by hand."}
 	if d.Risky > 0 {
 		twice.Warn = true
-		twice.Answer = fmt.Sprintf("Yes, for %s: see the caution. Look at what has arrived, and abandon the items that it covers.", units.Plural(d.Risky, "item"))
+		twice.Answer = fmt.Sprintf("Maybe, for %s: see the caution. Abandon an item only if you find that it has arrived in another way.", units.Plural(d.Risky, "item"))
 	}
 	order := Answer{Question: "In which order?", Answer: "They are enqueued in their old order. Only a lane with stop_the_line has kept later items behind them."}
 	if len(d.originals) > action.Portion && !slices.IsSorted(d.originals) {

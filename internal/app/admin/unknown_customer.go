@@ -1,14 +1,12 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
-	"time"
-	"unicode"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/payload"
@@ -78,29 +76,23 @@ func ToCustomer(id string) Correction {
 	return Correction{Payload: string(change)}
 }
 
-// target returns the customer of an item's replacement.
-func (c *Correction) target(r *machine.Record) string {
-	if edited := c.Edited[r.ID]; edited != nil {
-		r = edited
-	}
-	text, err := merged(json.RawMessage(r.Payload), c.Payload)
-	if err != nil {
-		return ""
-	}
-	fields, p := payload.Parse(text)
-	if p != nil {
-		return ""
-	}
-	customer, _ := fields.Text("customer")
-	return customer
+// target returns an item's usage, with the customer and the meter of its replacement.
+func (c *Correction) target(r *machine.Record) Usage {
+	u := UsageOf(r)
+	changed := *cmp.Or(c.Edited[r.ID], r)
+	text, _ := merged(json.RawMessage(changed.Payload), c.Payload) // succeed reports a change that is invalid
+	changed.Payload = machine.PayloadText(text)
+	to := UsageOf(&changed)
+	u.Customer = to.Customer
+	u.Meter = to.Meter
+	return u
 }
 
 // droppedUsage is what only a dropped item's rejectedUsage has.
 type droppedUsage struct {
 	identifier string
-	target     string // the customer of its replacement
-	byLookup   bool   // no error report has named it
-	moved      bool   // its replacement has another mode or account, whose customers the lane's key doesn't see
+	byLookup   bool // no error report has named it
+	moved      bool // its replacement has another mode or account, whose customers the lane's key doesn't see
 }
 
 func (c *Correction) dropped(r *machine.Record) *droppedUsage {
@@ -109,7 +101,6 @@ func (c *Correction) dropped(r *machine.Record) *droppedUsage {
 	}
 	return &droppedUsage{
 		identifier: r.Identifier,
-		target:     c.target(r),
 		byLookup:   strings.HasSuffix(deref(r.LastError), reconcile.ByLookup),
 		moved:      c.Mode != "" || c.Account != "",
 	}
@@ -117,14 +108,8 @@ func (c *Correction) dropped(r *machine.Record) *droppedUsage {
 
 // judgeDropped notes which dropped items of one lane can't be sent to their target, and which it may pay for twice.
 func (db *Database) judgeDropped(ctx context.Context, items []rejectedUsage, found *rejections) error {
-	byTarget := map[string][]rejectedUsage{}
-	for _, it := range items {
-		byTarget[it.dropped.target] = append(byTarget[it.dropped.target], it)
-	}
-	for target, same := range byTarget {
-		if err := db.noteRecordedAgain(ctx, target, same, found.corrected); err != nil {
-			return err
-		}
+	if len(items) == 0 {
+		return nil
 	}
 	if err := db.noteCancelled(ctx, items, found.unsendable); err != nil {
 		return err
@@ -135,7 +120,7 @@ func (db *Database) judgeDropped(ctx context.Context, items []rejectedUsage, fou
 		return nil
 	}
 	for _, it := range items {
-		if p, _ := lookup.Customer(ctx, it.dropped.target); p != nil && !it.dropped.moved {
+		if p, _ := lookup.Customer(ctx, it.target.Customer); p != nil && !it.dropped.moved {
 			found.unsendable[it.id] = p.Detail + ": name the right one, as weir queue shows"
 		}
 		if !it.dropped.byLookup {
@@ -151,10 +136,10 @@ func (db *Database) judgeDropped(ctx context.Context, items []rejectedUsage, fou
 // noteCancelled notes the dropped items that the application has cancelled. The cancellation wouldn't apply to a copy.
 func (db *Database) noteCancelled(ctx context.Context, items []rejectedUsage, why map[int64]string) error {
 	ids := map[string]int64{}
-	first := items[0].likeness.inserted
+	first := items[0].enqueued
 	for _, it := range items {
 		ids[it.dropped.identifier] = it.id
-		first = ledger.Earlier(first, it.likeness.inserted)
+		first = ledger.Earlier(first, it.enqueued)
 	}
 	cancellations := inspect.Filter{Lanes: []string{items[0].lane}, Kinds: []string{payload.Adjustment}, Since: first}
 	return each(ctx, db, cancellations, func(r *machine.Record) error {
@@ -168,145 +153,4 @@ func (db *Database) noteCancelled(ctx context.Context, items []rejectedUsage, wh
 		}
 		return nil
 	})
-}
-
-// noteRecordedAgain notes the dropped items whose usage somebody may have recorded again for the target. Only its items
-// can make it pay twice, so no others are read.
-func (db *Database) noteRecordedAgain(ctx context.Context, target string, items []rejectedUsage, why map[int64]string) error {
-	const caution = "somebody may have recorded its usage again"
-	index, err := db.indexDropped(ctx, items)
-	if err != nil {
-		return err
-	}
-	lane := items[0].lane
-	later := inspect.Filter{Lanes: []string{lane}, Customers: []string{target}, Since: index.firstSent}
-	for _, d := range db.All {
-		removed, err := inspect.RemovedSince(ctx, d.Pool, lane, index.firstSent)
-		if err != nil {
-			return d.Wrap(err)
-		}
-		if removed {
-			for _, it := range items {
-				why[it.id] = caution + ", in an item that retention has removed"
-			}
-		}
-		err = each(ctx, d.Pool, later, func(r *machine.Record) error {
-			own := r.SubjectKind == ledger.Window || r.SubjectKind == ledger.Carry || replaces.MatchString(r.SubjectRef)
-			if own || r.State == machine.Rejected && !MayBeBilled(r) {
-				return nil
-			}
-			name := (&ledger.Entry{Item: machine.Item{ID: r.ID}, Database: d.Label}).Name()
-			for _, id := range index.repeatedBy(likenessOf(r)) {
-				why[id] = fmt.Sprintf("%s, as in %s", caution, name)
-			}
-			return nil
-		})
-		if err != nil {
-			return d.Wrap(err)
-		}
-	}
-	return nil
-}
-
-// droppedIndex finds the dropped items that a later item may repeat.
-type droppedIndex struct {
-	byTenant  map[string][]*likeness
-	bySubject map[string][]*likeness
-	byEvent   map[usageEvent][]*likeness
-	latest    time.Time           // of their usage
-	kinds     []string            // their subject kinds
-	sent      map[int64]time.Time // when each was first, or the item that it replaces
-	firstSent time.Time
-}
-
-type usageEvent struct {
-	meter, value string
-	second       int64
-}
-
-func (l *likeness) event() usageEvent {
-	return usageEvent{meter: l.Meter, value: l.value, second: l.At.Unix()}
-}
-
-func (db *Database) indexDropped(ctx context.Context, items []rejectedUsage) (*droppedIndex, error) {
-	var originals []int64
-	for _, it := range items {
-		originals = append(originals, it.original)
-	}
-	attempted := map[int64]time.Time{} // none for an original that is removed
-	err := each(ctx, db, inspect.Filter{IDs: originals, Brief: true}, func(r *machine.Record) error {
-		attempted[r.ID] = r.InsertedAt
-		if r.FirstAttemptAt != nil {
-			attempted[r.ID] = *r.FirstAttemptAt
-		}
-		return nil
-	})
-	x := &droppedIndex{
-		byTenant: map[string][]*likeness{}, bySubject: map[string][]*likeness{}, byEvent: map[usageEvent][]*likeness{},
-		sent: map[int64]time.Time{}, firstSent: attempted[items[0].original],
-	}
-	for i := range items {
-		l := &items[i].likeness
-		x.byTenant[l.tenant] = append(x.byTenant[l.tenant], l)
-		x.bySubject[l.ref] = append(x.bySubject[l.ref], l)
-		x.byEvent[l.event()] = append(x.byEvent[l.event()], l)
-		x.latest = ledger.Later(x.latest, l.At)
-		x.sent[l.id] = attempted[items[i].original]
-		x.firstSent = ledger.Earlier(x.firstSent, x.sent[l.id])
-		if !slices.Contains(x.kinds, l.kind) {
-			x.kinds = append(x.kinds, l.kind)
-		}
-	}
-	return x, err
-}
-
-// repeatedBy returns the ids of the dropped items that an item of the right customer may repeat. It has their meter, was
-// enqueued after they were sent, and has one of these. An equal value alone is no sign: a tenant's usage is often steady.
-//
-//   - Their value and time.
-//   - Their subject_ref within its own, and their tenant or value.
-//   - Their tenant, and no later time or another kind, as an amount that somebody has entered by hand.
-func (x *droppedIndex) repeatedBy(later likeness) (ids []int64) {
-	add := func(l *likeness) {
-		if l.Meter == later.Meter && later.inserted.After(x.sent[l.id]) {
-			ids = append(ids, l.id)
-		}
-	}
-	for _, l := range x.byEvent[later.event()] {
-		add(l)
-	}
-	for _, part := range wordRuns(later.ref) {
-		for _, l := range x.bySubject[part] {
-			if l.tenant == later.tenant || l.value == later.value {
-				add(l)
-			}
-		}
-	}
-	if later.At.After(x.latest) && slices.Equal(x.kinds, []string{later.kind}) { // as most are
-		return ids
-	}
-	for _, l := range x.byTenant[later.tenant] {
-		if l.kind != later.kind || !later.At.After(l.At) {
-			add(l)
-		}
-	}
-	return ids
-}
-
-// wordRuns returns the parts of a text that divide no word or number: a-1 is a part of a-1-again, but not of a-10.
-func wordRuns(text string) (parts []string) {
-	starts := []int{0}
-	for i, c := range text {
-		if unicode.IsLetter(c) || unicode.IsDigit(c) {
-			continue
-		}
-		for _, start := range starts {
-			parts = append(parts, text[start:i])
-		}
-		starts = append(starts, i+len(string(c)))
-	}
-	for _, start := range starts {
-		parts = append(parts, text[start:])
-	}
-	return parts
 }

@@ -157,7 +157,7 @@ func TestRejectedUsageIsBilledOnce(t *testing.T) {
 	id := b.reject(b.enqueue("cus_1"))
 	early := b.token("replace", id)
 	b.enqueue("cus_1") // it may be the correction
-	const caution = "may have inserted a correction"
+	const caution = "may have recorded its usage again"
 	b.run("replace", "--yes", "--token", early, "--reason", "fixed").wants(exitUsage, caution)
 	b.run("replace", id).wants(exitOK, caution, "Add --may-bill-twice")
 	b.confirm("fixed", "replace", id).wants(exitUsage, "1 item may be billed twice, so nothing was done")
@@ -174,7 +174,7 @@ func TestCorrectionBeforeACopyIsRejected(t *testing.T) {
 	original := b.enqueue("cus_1")
 	b.confirm("fixed", "replace", b.reject(original)).wants(exitOK, "replaced 1 item")
 	b.enqueue("cus_1") // it may be the correction
-	b.run("replace", b.reject(original+1)).wants(exitOK, "may have inserted a correction", "Add --may-bill-twice")
+	b.run("replace", b.reject(original+1)).wants(exitOK, "may have recorded its usage again", "Add --may-bill-twice")
 }
 
 func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
@@ -194,35 +194,62 @@ func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 	b.run("doctor", "--offline").wants(exitOK, "Its usage is written off")
 }
 
-func TestOnlyAPlausibleCorrectionNeedsConsent(t *testing.T) {
-	pgtest.Long(t)
+// The rejected item has 1,734 tokens of cus_1, or 1. Rows are given by their tenant, customer, kind, subject_ref,
+// value, and seconds since its time. The first ones come right after it, and the later ones two minutes after it.
+func TestOnlyAPlausibleRepeatNeedsConsent(t *testing.T) {
 	t.Parallel()
-	for _, later := range []struct {
-		name, tenant, customer, kind, ref string
-		value, seconds                    int
-		plausible                         bool
+	// Four events a second, whose values repeat.
+	const busy = `SELECT 't', 'cus_1', 'usage', 'request:' || n, (ARRAY[1, 1734, 90])[1 + n % 3], n / 4 FROM generate_series(1, 400) n`
+	b := newBilling(t, sandbox.Config{})
+	for i, tt := range []struct {
+		name         string
+		value        int
+		first, later string
+		then, sign   string
 	}{
-		{"further usage", "t", "cus_1", "usage", "next", 8, 60, false},
-		{"another tenant's usage", "u", "cus_2", "usage", "next", 1, 60, false},
-		{"another tenant's usage of that time", "u", "cus_2", "usage", "next", 8, 0, false},
-		{"a corrected value", "t", "cus_1", "usage", "next", 8, 0, true},
-		{"a corrected time", "u", "cus_1", "usage", "next", 1, 60, true},
-		{"a corrected tenant", "u", "cus_2", "usage", "next", 1, 0, true},
-		{"a related subject", "t", "cus_2", "usage", "b-1-fixed", 8, 60, true},
-		{"another kind", "t", "cus_1", "correction", "next", 8, 60, true},
+		{name: "further usage", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'next', 8, 60)`},
+		{name: "an earlier event", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'next', 8, -60)`},
+		{name: "the same small value", value: 1, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1, 60)`},
+		{name: "another customer's twin", value: 1, later: `VALUES ('u', 'cus_2', 'usage', 'next', 1, 0)`},
+		{name: "a refund", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'it:correction', -250, 0)`},
+		{name: "an abandoned twin", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1734, 0)`, then: "abandon"},
+		{name: "a busy customer", value: 1734, first: busy},
+		{name: "a busy customer's calls", value: 1, first: busy},
+		{name: "two kinds of usage", value: 1, later: `SELECT 't', 'cus_1', 'job', 'job:' || n, n, n FROM generate_series(1, 9) n`},
+
+		{name: "a twin", value: 1, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1, 0)`, sign: "the same time and value"},
+		{name: "a busy customer's twin", value: 1, first: busy, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1, 0)`, sign: "the same time and value"},
+		{name: "a corrected value", value: 1, later: `VALUES ('t', 'cus_1', 'usage', 'next', 8, 0)`, sign: "the same time"},
+		{name: "a corrected time", value: 1734, later: `VALUES ('u', 'cus_1', 'usage', 'next', 1734, 60)`, sign: "the same quantity"},
+		{name: "a related subject", value: 1, first: busy, later: `VALUES ('t', 'cus_2', 'usage', 'it-fixed', 8, 60)`, sign: "derived"},
+		{name: "another kind", value: 1, first: busy, later: `VALUES ('t', 'cus_1', 'correction', 'next', 8, 60)`, sign: "unusual"},
 	} {
-		t.Run(later.name, func(t *testing.T) {
-			b := newBilling(t, sandbox.Config{})
-			id := b.reject(b.enqueue("cus_1"))
-			b.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
-				VALUES ($1, $2, $3, 'test', '1', jsonb_build_object('customer', $4::text, 'meter', 'tokens', 'value', $5::int, 'timestamp', $6::bigint))`,
-				later.tenant, later.kind, later.ref, later.customer, later.value, b.hour.Unix()+int64(later.seconds))
-			if done := b.confirm("fixed", "replace", id); later.plausible {
-				done.wants(exitUsage, "may be billed twice")
-				b.run("replace", id).wants(exitOK, "such as item 2")
-			} else {
-				done.wants(exitOK, "replaced 1 item")
+		enqueue := func(rows, delay string) (last int64) {
+			if rows == "" {
+				return 0
 			}
-		})
+			must(b.db.Pool().QueryRow(t.Context(), `
+WITH added AS (
+    INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, inserted_at, payload)
+    SELECT tenant || $1, kind, ref, 'test', '1', now() + $3::interval,
+           jsonb_build_object('customer', customer || $1, 'meter', 'tokens', 'value', value, 'timestamp', $2::bigint + seconds)
+      FROM (`+rows+`) r (tenant, customer, kind, ref, value, seconds)
+    RETURNING id)
+SELECT max(id) FROM added`, fmt.Sprint("_", i), b.hour.Unix()+1, delay).Scan(&last))
+			return last
+		}
+		id := b.reject(enqueue(fmt.Sprintf(`VALUES ('t', 'cus_1', 'usage', 'it', %d, 0)`, tt.value), "0"))
+		enqueue(tt.first, "0")
+		later := arg(enqueue(tt.later, "2 minutes"))
+		if tt.then != "" {
+			b.confirm("a mistake", tt.then, later).wants(exitOK)
+		}
+		t.Log(tt.name)
+		if done := b.confirm("fixed", "replace", id); tt.sign != "" {
+			done.wants(exitUsage, "may be billed twice")
+			b.run("replace", id).wants(exitOK, "as in item "+later, tt.sign)
+		} else {
+			done.wants(exitOK, "replaced 1 item")
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -153,11 +154,12 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 			note("abandon "+it.Identifier)(fmt.Sprint(err), nil)
 			continue
 		}
-		ids, _, err := inspect.Corrections(ctx, pool, it.Exporter, it.ID, []int64{it.ID}, 10_000)
 		found := map[int64]bool{}
-		for _, id := range ids {
-			found[id] = true
-		}
+		later := inspect.Filter{Tenants: []string{it.TenantKey}, After: it.ID, Abandoned: true, Limit: math.MaxInt32}
+		err := inspect.EachRecord(ctx, pool, later, func(r *machine.Record) error {
+			found[r.ID] = true
+			return nil
+		})
 		note("corrections of "+it.Identifier)(found, err)
 	}
 

@@ -34,7 +34,7 @@ by id or with --state rejected: all in one transaction, or none. --payload chang
 payload; null removes a key. Or edit the output of weir list --json, and pass it to --from.
 
 A replacement has a new identifier. So it needs --may-arrive-twice if the old item may have arrived,
-also from another copy of the database, or if somebody may have inserted a correction of rejected
+also from another copy of the database, or if a later item looks like a repeat of rejected
 usage. Usage that is written off isn't sent.
 
 Uncertain items may have arrived, so replace leaves them to weir recover. In a lane of messages,
