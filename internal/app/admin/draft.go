@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -36,7 +37,7 @@ func newDraft(db *Database, q Request) *draft {
 		db:      db, request: q, moves: map[Move]int{}, bills: map[Bill]int{},
 		causes: causes{db: db, lanes: map[string]lanes.Lookup{}},
 		keyed:  keyedItems{},
-		sends:  sends{lanes: map[string]int{}, usage: usageTimes{}},
+		sends:  sends{lanes: map[string]int{}, usage: prospect.Times{}},
 	}
 }
 

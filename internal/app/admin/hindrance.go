@@ -25,7 +25,11 @@ func (db *Database) next(ctx context.Context, r *machine.Record, fate Fate) (lin
 			lines, err = hindrance(r, f), f.BacklogErr
 		}
 	case r.State == machine.Accepted:
-		lines, err = db.disputed(ctx, r)
+		if lines, err = db.disputed(ctx, r); lines == nil && err == nil && !r.InDoubt {
+			lines, err = db.offInvoice(ctx, r)
+		}
+	case r.State == machine.Confirmed:
+		lines, err = db.offInvoice(ctx, r)
 	}
 	if lines == nil {
 		lines = Advice(r, fate)

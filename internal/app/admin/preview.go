@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/tenanthold"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -51,9 +52,9 @@ type Preview struct {
 	Items     []Result `json:"items"`           // the database keeps 200 that are ready, and 200 others
 
 	// These are the results of the Checks, from which a headline is made.
-	Again     int      `json:"quarantined_again,omitempty"` // items whose cause is still there
-	Unchecked int      `json:"cause_unknown,omitempty"`     // those of which weir can't tell
-	Late      Lateness `json:"late,omitempty"`
+	Again     int               `json:"quarantined_again,omitempty"` // items whose cause is still there
+	Unchecked int               `json:"cause_unknown,omitempty"`     // those of which weir can't tell
+	Late      prospect.Lateness `json:"late,omitempty"`
 
 	OutOfOrder *OutOfOrder `json:"out_of_order,omitempty"`
 

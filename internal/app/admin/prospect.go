@@ -1,18 +1,96 @@
 package admin
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
+	"strings"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
+	"github.com/weir-relay/weir/machine"
 )
+
+// prospects asks whether some usage will be billed.
+func (db *Database) prospects(ctx context.Context, p provider.Provider, usage ...prospect.Used) ([]prospect.Prospect, error) {
+	if db.Settings.First() {
+		return prospect.Read(ctx, db, nil, p.InvoiceGrace, usage...)
+	}
+	return prospect.Read(ctx, db, db.First(), p.InvoiceGrace, usage...)
+}
+
+// usedBy returns an item's usage, unless its lane doesn't bill or it has no time.
+func (db *Database) usedBy(r *machine.Record, u Usage) (_ prospect.Used, bills bool) {
+	meter := cmp.Or(db.Settings.Features(r.Exporter)[u.Meter], u.Meter)
+	used := prospect.Used{Lane: r.Exporter, Customer: u.Customer, Meter: meter, Tenant: r.TenantKey, At: u.At}
+	return used, db.Settings.Promises(r.Exporter).Bills() && !u.At.IsZero()
+}
+
+// addUsage notes the usage of an item that would be sent, for inTime.
+func (d *draft) addUsage(r *machine.Record, u Usage) {
+	if used, bills := d.db.usedBy(r, u); bills {
+		d.sends.usage.Add(used)
+		d.sends.now = r.Now
+	}
+}
+
+// inTime checks whether the usage that would be sent reaches its invoice.
+func (d *draft) inTime(ctx context.Context) error {
+	if len(d.sends.usage) == 0 {
+		return nil
+	}
+	const question = "Will it be billed?"
+	all, err := d.db.prospects(ctx, d.provider(), d.sends.usage.Extremes()...)
+	if pgerr.Missing(err) {
+		d.warn(question, "Unknown: this role may not read billing periods and invoice lines.")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var answer string
+	d.Late, answer = prospect.Judge(all, d.sends.now)
+	d.Checks = append(d.Checks, Answer{Question: question, Answer: answer, Warn: d.Late != ""})
+	return nil
+}
+
+// recheckTime refuses a preview whose usage has become later than it has shown. An act that has begun may be finished, and
+// so may one that also settles items without sending them.
+func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
+	keeps := slices.ContainsFunc(p.Moves, func(m Move) bool { return m.To != machine.Pending })
+	if keeps || len(p.Moves) == 0 || p.Messages || p.Act != nil || p.Action == Retry.Name || p.Action == Replay.Name {
+		return nil
+	}
+	d := newDraft(db, Request{Action: &Action{Name: p.Action}})
+	d.Moves = p.Moves
+	rest := inspect.Filter{Preview: p.Token, OldestFirst: true}
+	for _, m := range p.Moves {
+		if !slices.Contains(rest.States, m.From) {
+			rest.States = append(rest.States, m.From)
+		}
+	}
+	err := each(ctx, db, rest, func(r *machine.Record) error {
+		d.addUsage(r, UsageOf(r))
+		return nil
+	})
+	if err == nil {
+		err = d.inTime(ctx)
+	}
+	if err == nil && d.Late.Worse(p.Late) {
+		return action.Inputf("since this preview, a period has closed for its usage, so nothing was done: run the preview again")
+	}
+	return err
+}
 
 // Caveat returns what the checks have found against the action's purpose, as the end of a headline such as "This would
 // requeue 2 items". It is "" if nothing is known to stand in the way. Only then may the headline promise a bill.
 func (p *Preview) Caveat() string {
-	late := map[Lateness]string{
-		AllLate: "the invoice is closed", TooLate: "the invoice is closed", SomeLate: "an invoice is closed",
-		AllUnsubscribed: "the subscription has ended", SomeUnsubscribed: "a subscription has ended",
-	}[p.Late]
+	bills, late := p.Late.Against()
 	var again string
 	switch {
 	case p.Again == 0:
@@ -28,21 +106,15 @@ func (p *Preview) Caveat() string {
 		return ", but " + again + " would be quarantined again, and " + late
 	case again != "":
 		return ", but " + again + " would be quarantined again"
-	case p.Late == AllLate:
-		return ", but bill nothing yet: " + late
-	case p.Late == SomeLate:
-		return ", but not bill all of it yet: " + late
-	case p.Late == TooLate, p.Late == AllUnsubscribed:
-		return ", but bill nothing: " + late
-	case p.Late == SomeUnsubscribed:
-		return ", but not bill all of it: " + late
+	case late != "":
+		return ", but " + bills + ": " + late
 	}
 	return ""
 }
 
 // Condition returns what the checks couldn't find out, as the end of a promise to bill, or "".
 func (p *Preview) Condition() string {
-	late := map[Lateness]string{MaybeLate: "the invoice is still open", MaybeUnsubscribed: "the subscription goes on"}[p.Late]
+	late := p.Late.Provided()
 	switch {
 	case p.Unchecked > 0 && late != "":
 		return ", if the cause is gone and " + late
@@ -53,3 +125,32 @@ func (p *Preview) Condition() string {
 	}
 	return ""
 }
+
+// offInvoice returns the advice for an accepted item whose usage is known to get on no invoice, or to wait for a
+// decision. Otherwise it returns nil.
+func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string, error) {
+	used, bills := db.usedBy(r, UsageOf(r))
+	if !bills {
+		return nil, nil
+	}
+	all, err := db.prospects(ctx, db.Settings.Billing(r.Exporter), used)
+	if err != nil {
+		return nil, err
+	}
+	p := all[0]
+	decide := command("shows the amount and the choices", "invoices late --customer %s", sanitize.Argument(p.Customer))
+	_, why := prospect.Judge(all, r.Now)
+	why = sanitize.Line(strings.TrimPrefix(why, "No. "))
+	switch {
+	case p.Unbilled() && p.Undecided:
+		return []string{OffInvoice + ", and its usage waits for a decision. " + why, decide}, nil
+	case p.Unbilled():
+		return []string{OffInvoice + ". " + why}, nil
+	case p.Undecided:
+		return []string{"The provider has accepted it, but the invoice differs from the usage of its period, which waits for a decision.", decide}, nil
+	}
+	return nil, nil
+}
+
+// OffInvoice begins the advice for an accepted item whose usage gets on no invoice.
+const OffInvoice = "The provider has accepted it, but no invoice bills it"

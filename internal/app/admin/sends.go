@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -11,7 +12,7 @@ import (
 type sends struct {
 	now    time.Time
 	lanes  map[string]int // items
-	usage  usageTimes     // in lanes that bill
+	usage  prospect.Times // in lanes that bill
 	tried  int            // items with an earlier attempt, whose horizon stays
 	old    int            // items that Stripe's sums must clear first
 	risky  int            // items that may have arrived, and that the provider may not recognise

@@ -35,7 +35,7 @@ func TestNoBillIsPromisedAfterTheSubscription(t *testing.T) {
 			s.work()
 			s.run("explain", "cus_c").wants(exitOK, "The subscription had ended by")
 
-			says := []string{"No. The subscription had ended by", "1 item, but bill nothing: the subscription has ended."}
+			says := []string{"No. The subscription of cus_c had ended by", "1 item, but bill nothing: the subscription has ended."}
 			s.enqueueFor(recently+5*time.Minute, "tokens", "500", "meter_unknown")
 			s.run("requeue", "3").wants(exitOK, says...).omits("invoice closes", "carry")
 			s.run("status").wants(exitOK, "1 item is quarantined").omits("before the invoice closes")

@@ -39,7 +39,7 @@ func (b *book) bill() *Bill {
 		Aggregate: b.aggregate(), Reading: reading(b.aggregate()), Ledger: t.Ledger, Rows: t.rows,
 		Dimensions: t.dimensions.list(t.Total), Tenants: t.tenants.list(t.Total), CalendarMonth: !b.Known,
 	}
-	b.noteEnding(bill)
+	b.noteProspect(bill)
 	if len(b.sources) > 1 || b.partial {
 		bill.Databases = t.databases.list(t.Total)
 	}
@@ -51,6 +51,22 @@ func (b *book) bill() *Bill {
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
 	return bill
+}
+
+// noteProspect says in a bill why no invoice may follow. It closes one that reaches the end of its subscription, or
+// follows a period that ended early.
+func (b *book) noteProspect(bill *Bill) {
+	p := b.prospect
+	switch ended := p.Ended.UTC().Truncate(time.Minute); {
+	case !p.Ended.IsZero() && !ended.After(b.To) && !ended.After(b.now):
+		bill.Ended = ended
+		bill.Open = false
+	case !p.Cut.IsZero() && bill.Open:
+		bill.Cut = p.Cut.UTC()
+		bill.Open = false
+	case p.Gap != nil && p.Gap.Lasts && (bill.Open || p.Gap.Covers):
+		bill.NoInvoice = "The customer " + p.Gap.Why() + "."
+	}
 }
 
 // days returns the days up to today or to the latest usage, with their hours.

@@ -8,6 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 )
 
 // book is the facts about one account in one span.
@@ -17,12 +18,12 @@ type book struct {
 	windows []*window
 	earlier []*window // levels from before the span, and those that went to other accounts
 	// lasting is set for a part of a period. It has the levels that the whole period counts, whichever part they are in.
-	lasting map[*window]bool
-	items   []*items
-	lines   []*line // all of the account
-	line    *line   // of the span, or nil
-	formula string  // the provider's, if a line has told it
-	ending  ending
+	lasting  map[*window]bool
+	items    []*items
+	lines    []*line           // all of the account
+	line     *line             // of the span, or nil
+	formula  string            // the provider's, if a line has told it
+	prospect prospect.Prospect // zero if it has a line
 
 	now      time.Time
 	provider string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -177,7 +178,23 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 			return err
 		}
 	}
-	return r.readEndings(ctx)
+	return r.readProspects(ctx)
+}
+
+// readProspects asks whether an invoice awaits the end of each book. The first database knows all subscriptions.
+func (r *reader) readProspects(ctx context.Context) error {
+	var usage []prospect.Used
+	for _, b := range r.books {
+		at := ledger.Earlier(b.now, b.To.Add(-time.Second))
+		usage = append(usage, prospect.Used{Lane: b.lane, Customer: b.customer, Meter: b.meter, At: at})
+	}
+	all, err := prospect.Read(ctx, r.sources.read()[0].Pool, nil, 0, usage...)
+	for i, p := range all {
+		if r.books[i].line == nil {
+			r.books[i].prospect = p
+		}
+	}
+	return err
 }
 
 // summedLevels returns the meters and features of the items that were read as sums, and have turned out to be levels.

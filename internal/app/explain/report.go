@@ -110,6 +110,8 @@ type Bill struct {
 	Ended time.Time `json:"subscription_ended,omitzero"`
 	// Cut is when an invoice has ended the last period early, if weir doesn't know whether the subscription goes on.
 	Cut time.Time `json:"period_ended_early,omitzero"`
+	// NoInvoice is a sentence that says why weir expects no invoice for other reasons, or "".
+	NoInvoice string `json:"no_invoice,omitempty"`
 	// CalendarMonth means that weir doesn't know the billing period, and From and To only follow the calendar.
 	CalendarMonth bool `json:"calendar_month,omitempty"`
 	// Aggregate is that of the meter in weir, or the provider's formula for a producer's own items.

@@ -94,6 +94,8 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later one.", total, moment(b.Ended))
 	case !b.Cut.IsZero():
 		said = fmt.Sprintf("%s used. The period ended early, at %s, and weir knows of no later one.", total, moment(b.Cut))
+	case b.NoInvoice != "":
+		said = fmt.Sprintf("%s used, and weir expects no invoice. %s", total, b.NoInvoice)
 	case b.CalendarMonth && b.Open:
 		said = fmt.Sprintf("%s used so far. weir doesn't know the billing period yet, so the invoice may cover other days.", total)
 	case b.CalendarMonth:
@@ -112,6 +114,17 @@ func (b *Bill) summary() string {
 		said += " weir hasn't confirmed that this is right."
 	}
 	return said
+}
+
+// Awaited says in a few words when a bill that has no invoice gets one.
+func (b *Bill) Awaited() string {
+	switch {
+	case b.Free(), b.NoInvoice != "":
+		return "weir expects none"
+	case b.Open:
+		return "after the billing period has ended"
+	}
+	return "weir has seen none"
 }
 
 func (b *Bill) allWrittenOff() bool {

@@ -2,15 +2,8 @@
 package closing
 
 import (
-	"context"
-	"encoding/json"
-	"time"
-
-	"github.com/weir-relay/weir/internal/base/asjson"
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
-	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -48,7 +41,8 @@ SELECT coalesce(line.finalized, coalesce(shown.ends, repeated.ends, edges.until)
 // AtSQL is the time of closingSQL alone.
 const AtSQL = `(SELECT closes FROM (` + closingSQL + `) closing)`
 
-// ProspectSQL is closingSQL with the end of the subscription, after which no period repeats. It has the columns of a Closing.
+// ProspectSQL is closingSQL with the end of the subscription, after which no period repeats.
+// Package prospect reads its columns.
 const ProspectSQL = `
 SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * interval '1 second') END AS closes,
        c.finalized, c.known OR e.ended IS NOT NULL AS known, e.ended,
@@ -56,51 +50,6 @@ SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * i
        e.ended IS NOT NULL AND u.since >= least(date_trunc('minute', e.ended), e.cut) AS unsubscribed,
        CASE WHEN e.ended IS NULL AND u.since >= e.cut THEN e.cut END AS cut
   FROM (` + closingSQL + `) c, (` + ledger.EndedSQL + `) e`
-
-// Used says whose usage something is, and of when.
-type Used struct {
-	Lane     string    `json:"lane"`
-	Customer string    `json:"customer"`
-	Meter    string    `json:"meter"` // the provider's
-	Tenant   string    `json:"tenant"`
-	At       time.Time `json:"since"`
-}
-
-// Closing is when the invoice for some usage closes.
-type Closing struct {
-	At time.Time `json:"closes"`
-	// Known reports that At follows from the customer's billing period. Otherwise it assumes periods of a month.
-	Known bool `json:"known"`
-	// Finalized reports that weir has seen the invoice, which closed at that time.
-	Finalized bool `json:"finalized"`
-	// WrittenOff reports that what the invoice's line lacks is written off. Stays reports that it is known not to be
-	// carried forward: the line allows none, or no subscription is left.
-	WrittenOff bool `json:"written_off"`
-	Stays      bool `json:"stays"`
-	// Ended is by when the customer's last subscription had ended, or zero. Unsubscribed reports that the usage is later,
-	// so that no invoice awaits it.
-	Ended        time.Time `json:"ended"`
-	Unsubscribed bool      `json:"unsubscribed"`
-	// Cut is when an invoice has ended the period before the usage early, if no later period is known. Otherwise it is zero.
-	Cut time.Time `json:"cut"`
-}
-
-const closingsSQL = `
-SELECT closing.*
-  FROM ROWS FROM (json_to_recordset($1::text::json) AS (lane text, customer text, meter text, tenant text, since timestamptz))
-       WITH ORDINALITY u (lane, customer, meter, tenant, since, n),
-       LATERAL (` + ProspectSQL + `) closing
- ORDER BY u.n`
-
-// Read returns a Closing for each usage.
-func Read(ctx context.Context, db machine.DB, p provider.Provider, usage []Used) ([]Closing, error) {
-	const step = "read when invoices close"
-	text, err := json.Marshal(usage)
-	if err != nil {
-		return nil, fetch.Wrap(step, err)
-	}
-	return asjson.List[Closing](ctx, db, step, closingsSQL, string(text), p.InvoiceGrace.Seconds())
-}
 
 // OpenItemsSQL is the first $4 open items of lane $1, from the id $3 on.
 const OpenItemsSQL = `

@@ -98,6 +98,9 @@ func (p *itemPage) Title() string {
 	if p.State == machine.Rejected && admin.MayBeBilled(p.Record) {
 		says = "is rejected, but may be " + string(p.Fate) + "."
 	}
+	if strings.HasPrefix(p.Advice[0], admin.OffInvoice) {
+		says = "was accepted by the provider, but is on no invoice."
+	}
 	if p.Replaced {
 		says = "is replaced: another item stands for it."
 	} else if p.AbandonedAt != nil {

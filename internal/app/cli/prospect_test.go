@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/app/explain"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
+)
+
+// awaited returns what the customer's page says in the place of an invoice.
+func (d *invoicedDay) awaited(name string) string {
+	var report explain.Report
+	d.run("explain", name, "--json").json(&report)
+	return report.Bills[0].Awaited()
+}
+
+// Whatever keeps usage off the invoices, the preview, the item and the customer's bill say the same.
+func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
+	for name, tt := range map[string]struct {
+		settings, why string
+		prepare       func(d *invoicedDay)
+		asks          bool
+	}{
+		"never subscribed": {why: "had no subscription", asks: true},
+		"free":             {why: "had no subscription", settings: "usage: {unbilled: {free: [no_subscription]}}"},
+		"no price": {why: "had no price for this meter", asks: true, prepare: func(d *invoicedDay) {
+			d.subscribe(0, "c", "flexible", "words")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "never subscribed" {
+				pgtest.Long(t)
+			}
+			d := newInvoicedDay(t, sandbox.Readings{})
+			d.configure(tt.settings)
+			if tt.prepare != nil {
+				tt.prepare(d)
+			}
+			d.enqueueTokens(25*time.Hour, "c", 100)
+			d.enqueueTokens(27*time.Hour, "c", 200)
+			d.sendAt(28 * time.Hour)
+			d.compareNow()
+			d.run("explain", "cus_c").wants(exitOK, "weir expects no invoice", tt.why)
+			if got := d.awaited("cus_c"); got != "weir expects none" {
+				t.Errorf("on the invoice: %s", got)
+			}
+			shown := d.run("show", "1").wants(exitOK, "no invoice bills it", tt.why).omits("Nothing:")
+			if strings.Contains(shown.stdout, "waits for a decision") != tt.asks {
+				t.Errorf("it asks: %t, and says:\n%s", tt.asks, shown.stdout)
+			}
+
+			d.enqueueTokens(26*time.Hour, "c", 667)
+			d.enqueueTokens(29*time.Hour, "c", 5)
+			d.confirm("a dispute", "hold", "3", "4").wants(exitOK)
+			d.run("release", "3").wants(exitOK, "No. Customer cus_c "+tt.why, "but bill nothing")
+			d.run("replace", "3", "--payload", `{"value": 666}`).wants(exitOK, "but bill nothing")
+			d.run("release", "4").wants(exitOK, "Probably not: customer cus_c "+tt.why)
+		})
+	}
+}
+
+func TestCustomerWhoSubscribesAwaitsAnInvoice(t *testing.T) {
+	pgtest.Long(t)
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("usage: {unbilled: {free: [no_subscription]}}")
+	d.enqueueTokens(time.Hour, "c", 100)
+	d.sendAt(2 * time.Hour)
+	d.subscribe(4*time.Hour, "c", "flexible", "tokens")
+	d.enqueueTokens(6*time.Hour, "c", 200)
+	d.sendAt(7 * time.Hour)
+	d.enqueueTokens(29*time.Hour, "c", 300)
+	d.sendAt(29*time.Hour + time.Minute)
+	d.compareNow()
+	if got := d.awaited("cus_c"); got != "after the billing period has ended" {
+		t.Errorf("on the invoice: %s", got)
+	}
+	d.run("show", "1").wants(exitOK, "had no subscription at that time")
+	d.run("show", "3").wants(exitOK, "Nothing:")
+	d.enqueueTokens(29*time.Hour, "c", 5)
+	d.confirm("a dispute", "hold", "4").wants(exitOK)
+	d.run("release", "4").wants(exitOK, "the first invoice closes at")
+}
+
+func TestCustomerWhoHasCancelledAwaitsNoInvoice(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.configure("")
+	sub := d.subscribe(0, "c", "flexible", "tokens")
+	d.enqueueTokens(time.Hour, "c", 100)
+	d.sendAt(2 * time.Hour)
+	d.ask(3*time.Hour, http.MethodDelete, "/v1/subscriptions/"+sub.ID, "")
+	d.compareNow()
+	d.run("explain", "cus_c").wants(exitOK).omits("so far")
+	if got := d.awaited("cus_c"); got == "after the billing period has ended" {
+		t.Errorf("on the invoice: %s", got)
+	}
+	d.run("show", "1").wants(exitOK, "no invoice bills it", "waits for a decision")
+}
+
+func TestLateItemWaitsForTheDecisionAboutItsLine(t *testing.T) {
+	b, enqueue := lateBilling(t)
+	b.run("run", "--once").wants(exitOK)
+	enqueue(7)
+	b.run("run", "--once").wants(exitOK, "accepted=1")
+	b.run("show", "1").wants(exitOK, "waits for a decision", "weir invoices late --customer cus_1").omits("Nothing:")
+	b.yes("invoices", "write-off", "--waived", "--reason", "too little").wants(exitOK)
+	b.run("show", "1").wants(exitOK, "Nothing:")
+}
