@@ -38,8 +38,8 @@ func TestMetronomeInvoices(t *testing.T) {
 	if err := m.db.Pool().QueryRow(t.Context(), `SELECT ends FROM weir.period('t', 'tokens', now())`).Scan(&ends); err != nil || !ends.Equal(begins.Add(14*day)) {
 		t.Errorf("the period ends at %v: %v", ends, err)
 	}
-	m.run("invoices", "late", "--customer", "acme").wants(3, acme.ID+" (acme)", "-7 accepted after the invoice was fixed")
+	m.run("invoices", "late", "--customer", "acme").wants(3, acme.ID+" (acme)", " 7 accepted after the invoice was fixed")
 	preview := m.run("invoices", "carry", "--customer", "acme")
 	m.run("invoices", "carry", "--customer", "acme", "--yes", "--token", tokenIn(preview.stdout), "--reason", "checked").wants(exitOK, "is carried forward")
-	m.run("invoices").wants(exitOK, "differs by -7, settled")
+	m.run("invoices").wants(exitOK, " 7 too little, settled")
 }

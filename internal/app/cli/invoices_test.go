@@ -53,7 +53,7 @@ func TestInvoices(t *testing.T) {
 	b.run("invoices").wants(exitOK, "2 equal, 0 differ, 0 not compared")
 
 	enqueue("cus_2", 7)
-	b.run("invoices").wants(exitFindings, "differs by -7", "-7 still unsent (1 item: 3)", "1 equal, 1 differ")
+	b.run("invoices").wants(exitFindings, " 7 too little", " 7 still unsent (1 item: 3)", "1 equal, 1 differ")
 	b.run("invoices", "--customer", "cus_1").wants(exitOK, "1 equal, 0 differ")
 	var got struct{ Lanes []invoice.Report }
 	b.run("invoices", "--customer", "cus_2", "--json").wants(exitFindings).json(&got)
@@ -98,7 +98,7 @@ func TestLateUsage(t *testing.T) {
 	b.run("invoices", "late").wants(exitOK, "No difference")
 	enqueue(7)
 	b.run("run", "--once").wants(exitOK, "accepted=1")
-	b.run("invoices", "late").wants(exitFindings, "cus_1", "-7 accepted after the invoice was fixed")
+	b.run("invoices", "late").wants(exitFindings, "cus_1", " 7 accepted after the invoice was fixed")
 	b.run("doctor").wants(exitFindings, "1 invoice line differs")
 
 	b.run("invoices", "carry").wants(exitOK, "cost in its own period: 7 cents (USD); now at most: 7 cents (USD)")
@@ -110,7 +110,7 @@ func TestLateUsage(t *testing.T) {
 	b.run(carry...).wants(exitOK, "11", "This usage is carried forward")
 	b.run(carry...).wants(exitFailed, "no unsettled line")
 	b.run("run", "--once").wants(exitOK, "accepted=1")
-	b.run("invoices").wants(exitOK, "differs by -11, settled")
+	b.run("invoices").wants(exitOK, " 11 too little, settled")
 
 	enqueue(2)
 	b.run("run", "--once").wants(exitOK, "accepted=1")

@@ -88,7 +88,7 @@ func TestLevelThatItsPriceNeverHadIsGivenBack(t *testing.T) {
 	pgtest.Long(t)
 	s := newSubscribed(t, sandbox.Readings{})
 	s.reprice([]repricing{{"c", "flexible", "disk", "8 | 5 swap | 11 swap 3", "[{8} {0} {0} {0}]"}})
-	s.run("invoices").wants(exitFindings, "differs by 3", "differs by -3", " 2 differ")
+	s.run("invoices").wants(exitFindings, " 3 too much", " 3 too little", " 2 differ")
 }
 
 // The first price has rightly billed two tenants. One leaves, and the other stays below their sum.

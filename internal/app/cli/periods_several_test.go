@@ -150,12 +150,12 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 	s.run("invoices").wants(exitOK, "1 equal, 0 differ")
 	s.in["us"].db.Exec(t, `SELECT weir.enqueue('t', 'unsent', 'test', '1', jsonb_build_object('customer', 'cus_c', 'meter', 'tokens', 'value', '7', 'timestamp', $1::bigint))`,
 		s.zero.Add(time.Hour).Unix())
-	s.run("invoices", "--database", "us").wants(exitFindings, "-7 still unsent (1 item: us/2)")
+	s.run("invoices", "--database", "us").wants(exitFindings, " 7 still unsent (1 item: us/2)")
 	s.in["us"].has("0", `SELECT count(*)::text FROM weir.invoice_lines`)
 
 	s.list("eu", "us!")
 	s.run("invoices").wants(exitFailed, "0 equal, 0 differ", "The comparison is incomplete: database us: ")
-	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", "-7 still unsent", "weir status")
+	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", " 7 still unsent", "weir status")
 	s.run("invoices", "write-off").wants(exitFailed, "not compared", "database us")
 	s.run("invoices", "carry").wants(exitFailed, "not compared", "database us")
 	s.in["eu"].db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
@@ -190,5 +190,5 @@ func TestMovedTenantIsInvoicedOnce(t *testing.T) {
 	us.has("0", `SELECT count(*)::text FROM weir.outbox WHERE subject_ref LIKE '%disk%' AND (payload ->> 'timestamp')::timestamptz >= $1`, s.zero.Add(recently))
 	// The reset is backdated, so the first invoice lacks all of the period's usage.
 	s.invoiced("c[{0} {0}] c[{0} {30}]")
-	s.run("invoices").wants(exitFindings, "differs by -12", "differs by -30", "2 equal, 2 differ")
+	s.run("invoices").wants(exitFindings, " 12 too little", " 30 too little", "2 equal, 2 differ")
 }

@@ -234,7 +234,7 @@ func TestShortfallAndCarry(t *testing.T) {
 				b.send()
 			}
 			b.sandbox.Advance(24 * time.Hour)
-			b.run("invoices", "--customer", "cus_1").wants(exitOK, "differs by -17, settled", "1 equal")
+			b.run("invoices", "--customer", "cus_1").wants(exitOK, " 17 too little, settled", "1 equal")
 			b.await(`SELECT sum((payload ->> 'value')::numeric) = 17 FROM weir.outbox WHERE subject_kind = 'carry'`)
 		})
 	}

@@ -102,7 +102,7 @@ func TestRequeueKnowsThatTheInvoiceIsClosed(t *testing.T) {
 		s.zero.Add(time.Hour).Format(time.RFC3339)))
 	s.ask(recently, http.MethodPost, "/v1/subscriptions/"+sub.ID, "billing_cycle_anchor=now")
 	s.sandbox.SetTime(time.Now())
-	s.run("invoices").wants(exitFindings, "-500 quarantined")
+	s.run("invoices").wants(exitFindings, " 500 quarantined")
 
 	s.run("status").wants(exitOK, "The invoice closed ").omits("before the invoice closes")
 	preview := s.run("requeue", "2").wants(exitOK, "No. Its invoice closed at",
@@ -113,7 +113,7 @@ func TestRequeueKnowsThatTheInvoiceIsClosed(t *testing.T) {
 	if len(advised) != 2 {
 		t.Fatalf("want two commands in:\n%s", preview.stdout)
 	}
-	s.run(strings.Fields(advised[0][1])...).wants(exitFindings, "differs by -500")
+	s.run(strings.Fields(advised[0][1])...).wants(exitFindings, " 500 too little")
 	s.yes(append(strings.Fields(advised[1][1]), "--reason", "a test")...).wants(exitOK, "carried forward")
 	s.run("run", "--once").wants(exitOK, "accepted=1")
 	s.invoiced("c[{3}] c[{500}]")

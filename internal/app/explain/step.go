@@ -154,6 +154,9 @@ func (s Steps) worded(provider string) Steps {
 			step.Why = strings.ReplaceAll(w.why, "PROVIDER", provider)
 		}
 		step.Name, step.Attention = strings.ReplaceAll(w.name, "PROVIDER", provider), w.attention
+		if step.Code == Late && step.Quantity.IsPositive() {
+			step.Name = "Late correction"
+		}
 		out = append(out, step)
 	}
 	slices.SortFunc(out, func(a, b Step) int {

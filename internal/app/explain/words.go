@@ -17,12 +17,12 @@ import (
 // Number writes a quantity like 1,234.5. It never rounds.
 func Number(d decimal.Decimal) string { return units.Thousands(d.String()) }
 
-// Signed writes the step's quantity with its sign.
-func (s Step) Signed() string {
+// Change writes what the step does to the later figure. It has no sign, since people read that as the usage's own.
+func (s Step) Change() string {
 	if s.Quantity.IsPositive() {
-		return "+" + Number(s.Quantity)
+		return Number(s.Quantity) + " more"
 	}
-	return Number(s.Quantity)
+	return Number(s.Quantity.Neg()) + " less"
 }
 
 func counted(n int64, noun string) string {

@@ -241,7 +241,11 @@ func bills(t testing.TB, r *Report, want ...string) {
 func written(l Ledger) string {
 	text := l.Total.String()
 	for _, s := range l.Steps {
-		text += " " + string(s.Code) + s.Signed()
+		text += " " + string(s.Code)
+		if s.Quantity.IsPositive() {
+			text += "+"
+		}
+		text += Number(s.Quantity)
 	}
 	return text + " = " + l.Sent.String()
 }

@@ -169,7 +169,7 @@ func (f *figures) add(name string, quantity decimal.Decimal, remark string) {
 
 func (f *figures) steps(steps explain.Steps) {
 	for _, s := range steps {
-		*f = append(*f, figure{name: "  " + s.Name, number: s.Signed(), remark: s.Why})
+		*f = append(*f, figure{name: "  " + s.Name, number: s.Change(), remark: s.Why})
 	}
 }
 

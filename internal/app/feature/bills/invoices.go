@@ -104,8 +104,10 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 		if r.Status != verdict.NotCompared {
 			expected, result, details = r.Expected.Decimal.String(), "equal", nil
 		}
-		if r.Status == verdict.Differs {
-			result = "differs by " + r.Difference.Decimal.String()
+		if more := r.Difference.Decimal; r.Status == verdict.Differs && more.IsPositive() {
+			result = more.String() + " too much"
+		} else if r.Status == verdict.Differs {
+			result = more.Neg().String() + " too little"
 		}
 		if r.Settled {
 			result += ", settled"

@@ -41,7 +41,7 @@ func invoicesLateCommand() *kit.Command {
 		Long: `List usage that missed its invoice or is on no line, and all other differences that nobody
 has settled, by customer. It shows what the latest comparison has stored, and makes no request.
 
-UNBILLED is negative if the customer was billed too much. MISSED is the part that the provider
+An amount is negative if the customer was billed too much. MISSED is the part that the provider
 has accepted, which weir invoices carry can bill. The exit code is 3 if anything needs you.`,
 		Example: "  weir invoices late --customer cus_42 --json",
 		On:      kit.FirstDatabase,
@@ -270,12 +270,9 @@ func customerText(l *feeds.Line) string {
 	return l.Customer + " (" + l.Aliases[0] + ")"
 }
 
-// causeText returns a cause in words, such as "-7 still unsent (1 item: 42)".
+// causeText returns a cause in words, such as "7 still unsent (1 item: 42)". Its sign is that of the usage.
 func causeText(c verdict.Cause) string {
-	text := c.Quantity.String() + " " + c.Why
-	if c.Quantity.IsPositive() {
-		text = "+" + text
-	}
+	text := c.Quantity.Neg().String() + " " + c.Why
 	if c.Possible {
 		text = "up to " + text
 	}
