@@ -69,7 +69,7 @@ func story(r *machine.Record, attempts []machine.Attempt, done []inspect.Operati
 }
 
 func operationText(o *inspect.Operation) string {
-	if o.Action == Retry.Name || o.Action == Replay.Name { // they change no state
+	if o.Action == Retry.Name || o.Action == Replay.Name || o.FromState == o.ToState { // no state has changed
 		return o.Actor + ": " + o.Action
 	}
 	return fmt.Sprintf("%s: %s, %s → %s", o.Actor, o.Action, o.FromState, o.ToState)

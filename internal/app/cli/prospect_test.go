@@ -109,3 +109,15 @@ func TestLateItemWaitsForTheDecisionAboutItsLine(t *testing.T) {
 	b.yes("invoices", "write-off", "--waived", "--reason", "too little").wants(exitOK)
 	b.run("show", "1").wants(exitOK, "Nothing:")
 }
+
+func TestPauseSaysWhenTheNextInvoiceCloses(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	b.run("pause", "stripe").wants(exitOK, "If billing periods are months, the next invoice closes at")
+	ends := time.Now().UTC().Add(5 * time.Hour).Truncate(time.Minute)
+	b.db.Exec(t, `
+INSERT INTO weir.periods (exporter, subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at)
+SELECT 'stripe', 'sub_' || n, 'si', now() - interval '1 day', $1::timestamptz + n * interval '1 hour', 'cus_' || n, 'm', 'p', now(), false, true, now()
+  FROM generate_series(0, 300) n`, ends)
+	b.run("pause", "stripe").wants(exitOK, "The next invoice closes at "+ends.Add(time.Hour).Format(time.RFC3339))
+}

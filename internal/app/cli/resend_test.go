@@ -89,7 +89,7 @@ SELECT 't', 'm' || n, 'events', 'test', '1', jsonb_build_object('n', n), 'orders
 			said += c.run("replace", arg(first)).wants(exitFindings, "Another item has replaced it").stderr
 			var copied int64
 			must(db.Pool().QueryRow(t.Context(), `SELECT min(id) FROM weir.outbox WHERE id > $1`, all).Scan(&copied))
-			said += c.run("show", arg(first)).wants(exitOK, fmt.Sprint("replaced by item ", copied), "replace, rejected → rejected").stdout
+			said += c.run("show", arg(first)).wants(exitOK, fmt.Sprint("replaced by item ", copied), ": replace").omits("→ rejected").stdout
 			c.run("show", arg(copied)).wants(exitOK, fmt.Sprint("replaces item ", first))
 			if strings.Contains(said, "bill") {
 				t.Errorf("the advice speaks of bills:\n%s", said)

@@ -127,7 +127,7 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 		return err
 	}
 	p.Waiting = o.Queue
-	p.Fate = o.Fate()
+	p.Fate = admin.Fate(o.Outstanding())
 	p.Unbilled = o.Usage
 	p.Usage = len(o.Usage.BesidesQueue()) > 0
 	p.Needs = o.Needy()

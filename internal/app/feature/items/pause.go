@@ -21,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 )
 
 func pauseCommand() *kit.Command {
@@ -75,10 +76,13 @@ type laneState struct {
 	Database string         `json:"database,omitempty"`
 	Pause    *control.Pause `json:"pause"`
 	monitor.OpenItems
-	Error string `json:"error,omitempty"`
+	// Closes is when the next invoice does, if the lane bills and the role may read that.
+	Closes time.Time `json:"next_invoice,omitzero"`
+	Error  string    `json:"error,omitempty"`
 
 	db      *admin.Database
 	purpose purpose.Lane
+	guessed bool // Closes assumes periods of a month
 	err     error
 }
 
@@ -186,6 +190,12 @@ func (l *laneState) read(ctx context.Context, lane string) error {
 	}
 	l.Pause = controls[lane].Pause
 	l.purpose = lanes[lane]
+	if l.purpose.Bills() && l.Closes.IsZero() {
+		// A lane must be paused even if this fails.
+		next, _ := prospect.Next(ctx, l.db, lane, l.db.Settings.Billing(lane).InvoiceGrace, time.Now())
+		l.Closes = next.Closes
+		l.guessed = !next.Known
+	}
 	_, controlled := controls[lane]
 	runs := slices.ContainsFunc(relays, func(r home.Relay) bool {
 		_, has := r.Lanes[lane]
@@ -278,6 +288,11 @@ func (s *laneSwitch) printState(w kit.Text, l *laneState, done bool) {
 	}
 	if l.purpose.CarriesUsage() {
 		w.Say("The lane carries usage. Resume it before an invoice closes, or that invoice lacks the usage that waits.")
+		if l.guessed && !l.Closes.IsZero() {
+			w.Say("If billing periods are months, the next invoice closes at %s, in %s.", l.Closes, units.Age(time.Until(l.Closes)))
+		} else if !l.Closes.IsZero() {
+			w.Say("The next invoice closes at %s, in %s.", l.Closes, units.Age(time.Until(l.Closes)))
+		}
 		w.Say("The pause mutes no alert: WeirBehind pages once an item has waited for ten minutes.")
 	}
 }
