@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -85,34 +86,17 @@ func Advice(r *machine.Record, fate Fate) []string {
 		}
 		return warned(r, fate, fitWords(explain(r), fate), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
 	case machine.Quarantined:
-		if r.Code() == maybeSentBefore {
-			return warned(r, fate, explain(r), command(ifSetBack, "abandon %d", r.ID), command(ifNewEvent, "requeue %d", r.ID))
-		}
 		if r.Code() == repeated {
 			return []string{explain(r), command("", "abandon %d", r.ID)}
 		}
-		return warned(r, fate, append(cure(r), command("or never send it", "abandon %d", r.ID))...)
+		lines := cure(r)
+		if r.Code() != maybeSentBefore { // whose first answer that is
+			lines = append(lines, command("or never send it", "abandon %d", r.ID))
+		}
+		return warned(r, fate, lines...)
 	}
 	return nil
 }
-
-// The two answers to maybeSentBefore.
-const (
-	ifSetBack  = "for a row that was set back"
-	ifNewEvent = "for a new event"
-)
-
-// The two answers about a meter that was missing.
-const (
-	ifPriceIsNew = "for a new meter's outbox rows, once it has a price; write the present time for …"
-	ifPriceIsOld = "or send it with its own time: if the price is newer, weir status then asks who pays"
-)
-
-// The two answers about a meter that counts events with other values than 1.
-const (
-	ifMeantToSum   = "once the subscriptions have a price on a meter that sums; write the present time for …"
-	ifMeantToCount = "or, once the meter is in count_meters"
-)
 
 const beforeFailover = "the destination may have its identifier from before a failover, with other content."
 
@@ -164,41 +148,22 @@ func cure(r *machine.Record) []string {
 		return append(lines, "Replace it, or all items with the same problem:",
 			command("explains how", "replace --help"), command("lists these items", "list --attention --reason-code %s", sanitize.Argument(r.Code())))
 	}
-	reason, says := ReasonOf(r), explain(r)
-	requeue := command("then send it", "requeue %d", r.ID)
-	switch {
-	case reason.Code == machine.Held:
-		return []string{says, command("send it", "release %d", r.ID)}
-	case reason.Code == "mode_mismatch":
-		other := map[string]string{"live": "test", "test": "live"}[r.Mode]
-		return []string{
-			says, command("shows the lane's key", "config show"), requeue,
-			"If the key is right:", command(fmt.Sprintf("send it in %s mode", other), "replace %d --mode %s", r.ID, other),
-		}
-	case reason.Code == timeRefused && reason.Act == Requeue.Name:
-		return []string{says, command("send it", "requeue %d", r.ID), command("or correct its time", "replace %d %s", r.ID, changeTime)}
-	case reason.Mend == mendMeter:
-		return []string{
-			says, command("for a mistyped name; write the right one for …", "replace %d %s", r.ID, changeFor(reason.Code)),
-			command("checks the account and its meters", "doctor"),
-			command(ifPriceIsNew, "replace %d %s", r.ID, changeTime), command(ifPriceIsOld, "requeue %d", r.ID),
-		}
-	case reason.Mend == mendCounting:
-		return []string{says, command(ifMeantToSum, "replace %d %s", r.ID, changeFor(reason.Code)), command(ifMeantToCount, "requeue %d", r.ID)}
-	case reason.Code == "dimension_limit":
-		return []string{says, command("bill it without its dimensions", `replace %d --payload '{"dimensions":null}'`, r.ID)}
-	case reason.Code == "original_unchecked":
-		return []string{says, command("if it was", `replace %d --payload '{"original_state":"billed"}'`, r.ID)}
-	case reason.Code == "header_invalid", reason.Code == "header_reserved":
-		return []string{says, command("write all its headers between the inner braces", `replace %d --payload '{"weir_headers":{}}'`, r.ID)}
-	case reason.place == inSettings:
-		return []string{says, command("", "config show"), requeue}
-	case reason.place == inMeter, reason.place == inCustomer:
-		return []string{says, command("checks the account and its meters", "doctor"), requeue}
-	case reason.place == inItem:
-		return []string{says}
+	reason := ReasonOf(r)
+	lines := []string{explain(r)}
+	switch reason.place {
+	case inSettings:
+		lines = append(lines, command("", "config show"))
+	case inMeter, inCustomer:
+		lines = append(lines, command("checks the account and its meters", "doctor"))
 	}
-	return []string{says, requeue}
+	if reason.answers == nil && reason.Act == Abandon.Name {
+		return lines
+	}
+	otherMode := map[string]string{"live": "test", "test": "live"}[r.Mode]
+	for _, line := range reason.commands(fmt.Sprint(r.ID)) {
+		lines = append(lines, strings.Replace(line, "--mode …", "--mode "+otherMode, 1))
+	}
+	return lines
 }
 
 // explain returns why the item waits, and what mends that.

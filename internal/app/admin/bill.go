@@ -22,7 +22,7 @@ type doubt struct {
 // action and all advice go by it. Attempts doesn't tell: an outage and a recovery take attempts back.
 func doubtOf(r *machine.Record) *doubt {
 	const arrived = "an earlier attempt may have arrived"
-	d := &doubt{why: arrived, since: deref(cmp.Or(r.FirstAttemptAt, r.UnseenAttemptAt, &r.InsertedAt)), guarded: reasons[r.Code()].mend != mendDoubt}
+	d := &doubt{why: arrived, since: deref(cmp.Or(r.FirstAttemptAt, r.UnseenAttemptAt, &r.InsertedAt)), guarded: reasons[r.Code()].Mend != mendDoubt}
 	switch {
 	case r.RejectedOnWord:
 		d.why = arrived + " (a person has rejected the item without evidence)"

@@ -130,7 +130,7 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 		return payload.Problemf("kind_not_listed", "lane %s doesn't allow the kind %s", r.Exporter, r.SubjectKind), ""
 	case code == "kind_not_listed":
 		return nil, ""
-	case reasons[code].mend == mendOrderKey:
+	case reasons[code].Mend == mendOrderKey:
 		return payload.Problemf(code, "the order_key can't be a routing key"), ""
 	case code == "envelope_invalid", code == "header_invalid", code == "body_unsupported":
 		return payload.Problemf(code, "the cause is in the envelope, which only weir replace can change"), ""

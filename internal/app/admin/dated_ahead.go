@@ -57,7 +57,7 @@ func (d *datedAhead) refine(r Reason) Reason {
 		r.Words += ", or is too old for the provider"
 		r.Mend += ". Usage that is too old returns to the queue, and weir show says what to do about it"
 	}
-	r.Act = Requeue.Name
+	r.advise(Requeue, r.Mend, answer{act: "requeue"}, answer{"replace", changeTime, "or correct its time"})
 	return r
 }
 

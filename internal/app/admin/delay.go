@@ -115,7 +115,7 @@ func (p progress) delay(now time.Time) *Delay {
 	switch {
 	case known.place == inBroker && min(age, now.Sub(p.longest.Since)) > outageAfter: // it won't pass by itself
 		d.Text = fmt.Sprintf("Items of lane `%s` wait, since their sends fail with `%s`.", p.Lane, p.cause())
-		d.Fix = known.mend + ". They then go on by themselves."
+		d.Fix = known.Mend + ". They then go on by themselves."
 	case p.failing > 1 && min(now.Sub(p.longest.Since), now.Sub(p.success)) > outageAfter:
 		d.Brief, d.Text = "every send fails", fmt.Sprintf("Lane `%s` gets nothing through.", p.Lane)
 		if p.sentSince(p.newest) {

@@ -371,7 +371,7 @@ func (l *Lane) Mend() string {
 	code, _, _ := strings.Cut(l.failure(), ":")
 	switch known := reasons[code]; {
 	case known.place == inBroker:
-		return known.mend
+		return known.Mend
 	case l.Paused.Paused != schedule.Unauthorized:
 		return ""
 	case l.keyHidesAccount():

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -201,49 +200,10 @@ func (g Group) Filter() inspect.Filter {
 
 // Commands returns the commands that preview what the group's Mend advises: several, if it leaves a choice.
 func (g Group) Commands() []string {
-	selection := " --state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code)
-	replace := "weir replace" + selection + " " + changeFor(g.Code)
-	switch {
-	case g.Overtaken != nil && g.Overtaken.Items > 0:
+	if g.Overtaken != nil && g.Overtaken.Items > 0 {
 		return g.overtakenCommands()
-	case g.Mend == mendRepeat:
-		return []string{command(ifSetBack, "abandon%s", selection), command(ifNewEvent, "requeue%s", selection)}
-	case g.Mend == mendPayload:
-		return []string{replace}
-	case g.Mend == mendMeter:
-		return []string{
-			replace + "   # for a mistyped name; weir list shows whether all these items have the same",
-			command(ifPriceIsNew, "replace%s %s", selection, changeTime),
-			command(ifPriceIsOld, "requeue%s", selection),
-		}
-	case g.Mend == mendCounting:
-		return []string{replace + "   # " + ifMeantToSum, "weir requeue" + selection + "   # " + ifMeantToCount}
-	case g.Act == Requeue.Name && strings.Contains(g.Mend, "weir replace"):
-		return []string{
-			"weir requeue" + selection + "   # only after you have fixed the cause",
-			replace + "   # or correct the items",
-		}
-	case g.Fate == Delivered && g.State == machine.Uncertain:
-		return []string{"weir recover" + selection + " --as pending"}
 	}
-	return []string{"weir " + g.Act + selection}
-}
-
-const changeTime = `--payload '{"timestamp":"…"}'`
-
-// changeFor returns the flag with which weir replace corrects the items of a reason. A person fills in the ellipsis.
-func changeFor(code string) string {
-	switch code {
-	case "mode_mismatch":
-		return "--mode …"
-	case "no_timestamp", "timestamp_invalid", "meter_counts":
-		return changeTime
-	case "meter_unknown":
-		return `--payload '{"meter":"…"}'`
-	case "dimension_limit":
-		return `--payload '{"dimensions":null}'`
-	}
-	return "--payload '…'"
+	return g.commands("--state " + string(g.State) + " --reason-code " + sanitize.Argument(g.Code))
 }
 
 // Queue counts the items that wait for a person, by reason.

@@ -65,7 +65,7 @@ func (g Group) overtakenCommands() (commands []string) {
 		send = "recover %s --as pending"
 		drop = "recover %s --as rejected"
 	case g.Mend == mendPayload:
-		send = "replace %s " + changeFor(g.Code)
+		send = "replace %s " + g.answers[0].flags
 	}
 	o := g.Overtaken
 	if len(o.inOrder) > 0 {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -17,7 +18,34 @@ type Reason struct {
 	Words string `json:"words"`
 	Mend  string `json:"mend"`
 	Act   string `json:"act"` // the name of the action that applies then
-	place place
+
+	place   place
+	answers []answer // none stands for Act alone
+}
+
+// answer is a command that settles the items of a reason. A person fills in the ellipsis of its flags.
+type answer struct{ act, flags, why string }
+
+// The answers that several reasons have.
+var (
+	sendAsItIs  = answer{"requeue", "", "only after you have fixed the cause"}
+	newPayload  = answer{"replace", "--payload '…'", "write the keys to change for …"}
+	newTime     = answer{"replace", changeTime, "write the right time for …"}
+	newHeaders  = answer{"replace", `--payload '{"weir_headers":{}}'`, "write all its headers between the inner braces"}
+	asIsOrFixed = []answer{sendAsItIs, newPayload}
+)
+
+const changeTime = `--payload '{"timestamp":"…"}'`
+
+// commands returns the commands that preview the reason's answers, for ids or the flags of a filter.
+func (r Reason) commands(selection string) (lines []string) {
+	for _, a := range r.answers {
+		lines = append(lines, command(a.why, "%s", strings.TrimSpace(a.act+" "+selection+" "+a.flags)))
+	}
+	if lines == nil {
+		return []string{command("", "%s %s", r.Act, selection)}
+	}
+	return lines
 }
 
 // place is where a cause lies, which decides whether sending the item unchanged can help.
@@ -30,7 +58,13 @@ const (
 	inCustomer              // at Stripe
 	inItem                  // which never changes
 	inBroker                // its address, queues, permissions or room
+	dropped                 // the provider has accepted the item, so it is rejected
 )
+
+// has returns a reason whose cause lies in the place.
+func (p place) has(words, mend string, answers ...answer) Reason {
+	return Reason{Words: words, Mend: mend, place: p, answers: answers}
+}
 
 const (
 	mendSettings = "Correct the lane's settings and restart the relay"
@@ -50,7 +84,6 @@ const (
 	mendDoubt    = "Look in the provider's records first: if it has the item, abandon it"
 	mendPacked   = "Abandon it. If the producer only meant to repeat itself, let it send the event's own time. Send a difference as a correction, with a subject_ref of its own, only if nobody has corrected it yet"
 	mendRejected = "Change the payload or the destination as the item's last error asks, and send it again with weir replace"
-	mendMissing  = "Send it again with weir replace, unless somebody has billed it in another way"
 	mendUnknown  = "Ask whoever runs its producer or destination what the code means. Then send it with weir requeue, or give it up with weir abandon"
 	mendRepeat   = "If the row was set back to pending, abandon the item. If it is a new event, send it with weir requeue. " +
 		"To let weir recognise an unchanged row, set the subscription's key to the event's own id, or give the table a " +
@@ -68,90 +101,97 @@ const maybeSentBefore = "maybe_sent_before"
 // repeated is the reason of an item that has the identity of a packed one.
 const repeated = "repeated"
 
-// reasons is the one table of reasons, by code. mend is for quarantined items, and for lanes that their broker has paused.
-var reasons = map[string]struct {
-	words, mend string
-	place       place
-}{
-	machine.Held: {"Somebody has held it back with weir hold", "Release it when it may be sent", elsewhere},
-	"restored":   {"It was restored, and may have been sent before", mendDoubt, elsewhere},
-	"removed":    {"An item with its identity was removed, and may have been sent or written off", mendDoubt, elsewhere},
-	repeated:     {"An earlier item has its identity, and was sent", mendPacked, elsewhere},
-	"unstaged":   {"It had no delivery row, and may have been sent before", mendDoubt, elsewhere},
+// reasons is the one table of reasons, by code. Each has its title, where its cause lies, and what mends that in a
+// quarantined item, or in a lane that its broker has paused.
+var reasons = map[string]Reason{
+	machine.Held: elsewhere.has("Somebody has held it back with weir hold", "Release it when it may be sent"),
+	"restored":   elsewhere.has("It was restored, and may have been sent before", mendDoubt),
+	"removed":    elsewhere.has("An item with its identity was removed, and may have been sent or written off", mendDoubt),
+	repeated:     elsewhere.has("An earlier item has its identity, and was sent", mendPacked),
+	"unstaged":   elsewhere.has("It had no delivery row, and may have been sent before", mendDoubt),
 
-	maybeSentBefore: {"Its row has the key of an earlier row of the outbox table, and may be that row", mendRepeat, elsewhere},
+	maybeSentBefore: elsewhere.has("Its row has the key of an earlier row of the outbox table, and may be that row", mendRepeat,
+		answer{"abandon", "", "for a row that was set back"}, answer{"requeue", "", "for a new event"}),
 
-	"mode_mismatch":      {"It is for the other mode than the lane's key", "Configure a key of its mode, or change its mode with weir replace", inSettings},
-	"account_mismatch":   {"It is for another account than the lane's", mendSettings, inSettings},
-	"no_account":         {"Only one of item and lane names an account", mendSettings, inSettings},
-	"feature_unmapped":   {"The lane's mapping lacks its feature", "Add the feature to the mapping and restart the relay", inSettings},
-	"feature_buffered":   {"The mapping says that somebody else reports its feature", "If nobody does, correct the mapping and restart the relay", inSettings},
-	"period_buffered":    {"Its period began before the feature's cutover", "If the former reporter doesn't bill it, correct the cutover and restart the relay", inSettings},
-	"mapping_changed":    {"The lane doesn't accept its mapping version", "Add the version to accepted_versions and restart the relay", inSettings},
-	"dimensions_invalid": {"Its dimensions aren't allowed", mendEither, inSettings},
-	"dimension_limit":    {"Its customer has too many combinations of dimensions on the meter", "Send it without dimensions, or to another meter, with weir replace. If Stripe allows you more, raise max_combinations and requeue it", elsewhere},
-	"invalid_value":      {"Its value isn't one that the meter takes", mendEither, inSettings},
+	"mode_mismatch": inSettings.has("It is for the other mode than the lane's key", "Configure a key of its mode, or change its mode with weir replace",
+		sendAsItIs, answer{"replace", "--mode …", "if the key is right"}),
+	"account_mismatch":   inSettings.has("It is for another account than the lane's", mendSettings),
+	"no_account":         inSettings.has("Only one of item and lane names an account", mendSettings),
+	"feature_unmapped":   inSettings.has("The lane's mapping lacks its feature", "Add the feature to the mapping and restart the relay"),
+	"feature_buffered":   inSettings.has("The mapping says that somebody else reports its feature", "If nobody does, correct the mapping and restart the relay"),
+	"period_buffered":    inSettings.has("Its period began before the feature's cutover", "If the former reporter doesn't bill it, correct the cutover and restart the relay"),
+	"mapping_changed":    inSettings.has("The lane doesn't accept its mapping version", "Add the version to accepted_versions and restart the relay"),
+	"dimensions_invalid": inSettings.has("Its dimensions aren't allowed", mendEither, asIsOrFixed...),
+	"dimension_limit": elsewhere.has("Its customer has too many combinations of dimensions on the meter", "Send it without dimensions, or to another meter, with weir replace. If Stripe allows you more, raise max_combinations and requeue it",
+		answer{"replace", `--payload '{"dimensions":null}'`, "bill it without its dimensions"}, sendAsItIs),
+	"invalid_value": inSettings.has("Its value isn't one that the meter takes", mendEither, asIsOrFixed...),
 
-	"no_customer":         {"The meter finds no customer in it", mendEither, inMeter},
-	"no_value":            {"The meter finds no value in it", mendEither, inMeter},
-	"meter_unknown":       {"The provider has no such meter", mendMeter, inMeter},
-	"meter_inactive":      {"Its meter isn't active", "Create or reactivate the meter at Stripe", inMeter},
-	"meter_preaggregated": {"Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window", inMeter},
-	"meter_formula":       {"Its meter's formula would bill it wrongly", "For a window, replace the provider's meter or billable metric: weir doctor says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original", inMeter},
-	"meter_counts":        {"Its meter has the formula count, and would bill it as 1, whatever its value", mendCounting, inMeter},
-	"meter_keys":          {"Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay", inMeter},
-	"customer_not_found":  {"Stripe has no such customer", "Check the account of the lane's key, or name another customer with weir replace. Relays abandon a deleted customer's items", inCustomer},
-	"original_not_found":  {"Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event", elsewhere},
+	"no_customer": inMeter.has("The meter finds no customer in it", mendEither, asIsOrFixed...),
+	"no_value":    inMeter.has("The meter finds no value in it", mendEither, asIsOrFixed...),
+	"meter_unknown": inMeter.has("The provider has no such meter", mendMeter,
+		answer{"replace", `--payload '{"meter":"…"}'`, "for a mistyped name, if all have the same; write the right one for …"},
+		answer{"replace", changeTime, "for a new meter's outbox rows, once it has a price; write the present time for …"},
+		answer{"requeue", "", "or send it with its own time: if the price is newer, weir status then asks who pays"}),
+	"meter_inactive":      inMeter.has("Its meter isn't active", "Create or reactivate the meter at Stripe"),
+	"meter_preaggregated": inMeter.has("Its meter counts only one event in a window", "Replace the meter at Stripe with one without event_time_window"),
+	"meter_formula":       inMeter.has("Its meter's formula would bill it wrongly", "For a window, replace the provider's meter or billable metric: weir doctor says with which. A negative value only corrects a meter that sums: abandon it, and cancel the original"),
+	"meter_counts": inMeter.has("Its meter has the formula count, and would bill it as 1, whatever its value", mendCounting,
+		answer{"replace", changeTime, "once the subscriptions have a price on a meter that sums; write the present time for …"},
+		answer{"requeue", "", "or, once the meter is in count_meters"}),
+	"meter_keys":         inMeter.has("Its meter reads other payload keys", "Configure the meter's keys in the lane and restart the relay"),
+	"customer_not_found": inCustomer.has("Stripe has no such customer", "Check the account of the lane's key, or name another customer with weir replace. Relays abandon a deleted customer's items", asIsOrFixed...),
+	"original_not_found": elsewhere.has("Stripe doesn't have the event that it cancels", "Wait until Stripe has processed the event"),
 
-	"payload_invalid":           {"Its payload can't be read", mendPayload, inItem},
-	"no_meter":                  {"It names no meter", mendPayload, inItem},
-	"no_timestamp":              {"It has no time", mendPayload, inItem},
-	"timestamp_invalid":         {"Its time can't be read", mendPayload, inItem},
-	timeRefused:                 {"It is too old for the provider", mendOutside, inItem},
-	"timestamp_too_far_in_past": {"It is older than 35 days", mendOutside, inItem},
-	"adjustment_window":         {"The event that it cancels is too old", mendCancel, inItem},
-	"cancel_unsupported":        {"The provider can't cancel an event", mendCancel, inItem},
-	"original_unchecked":        {"weir doesn't know the item that it corrects", "Look whether that item was billed", inItem},
-	"attribution_unresolved":    {"Its producer doesn't know whose usage it is", "Abandon it, and have the producer enqueue another item when it can be billed", inItem},
-	"original_ineligible":       {"The item that it corrects wasn't billed", "Abandon it, and have the producer enqueue another item when it can be billed", inItem},
-	"missing_at_provider":       {"The provider accepted it, and then dropped it", "", inItem},
+	"payload_invalid":           inItem.has("Its payload can't be read", mendPayload, newPayload),
+	"no_meter":                  inItem.has("It names no meter", mendPayload, newPayload),
+	"no_timestamp":              inItem.has("It has no time", mendPayload, newTime),
+	"timestamp_invalid":         inItem.has("Its time can't be read", mendPayload, newTime),
+	timeRefused:                 inItem.has("It is too old for the provider", mendOutside),
+	"timestamp_too_far_in_past": inItem.has("It is older than 35 days", mendOutside),
+	"adjustment_window":         inItem.has("The event that it cancels is too old", mendCancel),
+	"cancel_unsupported":        inItem.has("The provider can't cancel an event", mendCancel),
+	"original_unchecked": inItem.has("weir doesn't know the item that it corrects", "Look whether that item was billed",
+		answer{"replace", `--payload '{"original_state":"billed"}'`, "if it was billed"}),
+	"attribution_unresolved": inItem.has("Its producer doesn't know whose usage it is", "Abandon it, and have the producer enqueue another item when it can be billed"),
+	"original_ineligible":    inItem.has("The item that it corrects wasn't billed", "Abandon it, and have the producer enqueue another item when it can be billed"),
+	"missing_at_provider":    dropped.has("The provider accepted it, and then dropped it", "Send it again with weir replace, unless somebody has billed it in another way"),
 
-	"kind_not_listed":            {"The lane doesn't allow its kind", "Add it to the lane's kinds and restart the relay", inSettings},
-	"order_key_too_long":         {"Its order_key is too long for a routing key", mendOrderKey, inItem},
-	"order_key_reserved":         {"Its order_key is a routing key that RabbitMQ keeps for itself", mendOrderKey, inItem},
-	"unknown_topic_or_partition": {"Kafka lacks its topic", "Create the topic", inBroker},
-	"topic_authorization_failed": {"weir may not write to its topic", mendAllow, inBroker},
-	"no_subject":                 {"The stream doesn't take its subject", "Add the subject to the stream", inBroker},
-	"subject_forbidden":          {"weir may not publish to its subject", mendAllow, inBroker},
-	"no_exchange":                {"RabbitMQ lacks the lane's exchange", "Declare the exchange", inBroker},
-	"no_route":                   {"No queue is bound for its routing key", "Bind a queue for the routing key", inBroker},
-	"key_forbidden":              {"weir may not publish with its routing key", mendAllow, inBroker},
-	"no_queue":                   {"SQS lacks its queue", "Create the queue", inBroker},
-	"queue_forbidden":            {"weir may not send to its queue", "Allow sqs:SendMessage on the queue", inBroker},
-	"kms_refused":                {"weir can't use the KMS key of its queue", "Enable the key, and allow kms:GenerateDataKey and kms:Decrypt", inBroker},
-	"full":                       {"The stream or its server is full", mendRoom, inBroker},
-	"nack":                       {"A queue didn't take it, and others may have", "If a queue is full, start or speed up its consumers, or raise its limits", inBroker},
-	"blocked":                    {"RabbitMQ is out of memory or disk", mendRoom, inBroker},
-	"too_large":                  {"It is larger than its destination takes", "Raise the limit of the lane or the destination, or send a smaller item with weir replace", elsewhere},
+	"kind_not_listed":            inSettings.has("The lane doesn't allow its kind", "Add it to the lane's kinds and restart the relay"),
+	"order_key_too_long":         inItem.has("Its order_key is too long for a routing key", mendOrderKey),
+	"order_key_reserved":         inItem.has("Its order_key is a routing key that RabbitMQ keeps for itself", mendOrderKey),
+	"unknown_topic_or_partition": inBroker.has("Kafka lacks its topic", "Create the topic"),
+	"topic_authorization_failed": inBroker.has("weir may not write to its topic", mendAllow),
+	"no_subject":                 inBroker.has("The stream doesn't take its subject", "Add the subject to the stream"),
+	"subject_forbidden":          inBroker.has("weir may not publish to its subject", mendAllow),
+	"no_exchange":                inBroker.has("RabbitMQ lacks the lane's exchange", "Declare the exchange"),
+	"no_route":                   inBroker.has("No queue is bound for its routing key", "Bind a queue for the routing key"),
+	"key_forbidden":              inBroker.has("weir may not publish with its routing key", mendAllow),
+	"no_queue":                   inBroker.has("SQS lacks its queue", "Create the queue"),
+	"queue_forbidden":            inBroker.has("weir may not send to its queue", "Allow sqs:SendMessage on the queue"),
+	"kms_refused":                inBroker.has("weir can't use the KMS key of its queue", "Enable the key, and allow kms:GenerateDataKey and kms:Decrypt"),
+	"full":                       inBroker.has("The stream or its server is full", mendRoom),
+	"nack":                       inBroker.has("A queue didn't take it, and others may have", "If a queue is full, start or speed up its consumers, or raise its limits"),
+	"blocked":                    inBroker.has("RabbitMQ is out of memory or disk", mendRoom),
+	"too_large":                  elsewhere.has("It is larger than its destination takes", "Raise the limit of the lane or the destination, or send a smaller item with weir replace", asIsOrFixed...),
 
-	"redirected":          {"The receiver redirects it", "If the new address is your receiver's, put it into the lane's url and restart the relay", inBroker},
-	"http_410":            {"The receiver says that its address is gone", "Correct the lane's url and restart the relay", inBroker},
-	"http_407":            {"The proxy asks for a login", "Put the proxy's user and password into HTTPS_PROXY or HTTP_PROXY, and restart the relay", inBroker},
-	"address_not_allowed": {"The receiver's address isn't public", "If the receiver is there, add its network to the lane's networks and restart the relay", inBroker},
+	"redirected":          inBroker.has("The receiver redirects it", "If the new address is your receiver's, put it into the lane's url and restart the relay"),
+	"http_410":            inBroker.has("The receiver says that its address is gone", "Correct the lane's url and restart the relay"),
+	"http_407":            inBroker.has("The proxy asks for a login", "Put the proxy's user and password into HTTPS_PROXY or HTTP_PROXY, and restart the relay"),
+	"address_not_allowed": inBroker.has("The receiver's address isn't public", "If the receiver is there, add its network to the lane's networks and restart the relay"),
 
-	"envelopes_off":     {"Its payload is an envelope, and the lane takes none", "Set envelopes: true for the lane and restart the relay", inSettings},
-	"envelope_invalid":  {"Its envelope can't be read", mendPayload, inItem},
-	"header_invalid":    {"One of its headers can't be sent as it is", mendPayload, inItem},
-	"header_reserved":   {"One of its headers is weir's, the destination's or the lane's own", mendPayload, inItem},
-	"headers_too_large": {"Its headers exceed the destination's limit", "Send it with fewer or shorter headers with weir replace, or make room for them", elsewhere},
-	"body_unsupported":  {"Its destination can't carry its body", mendPayload, inItem},
-	"message_invalid":   {"SQS refuses it", "If it is too large, raise the queue's MaximumMessageSize. Otherwise send a corrected item with weir replace", elsewhere},
+	"envelopes_off":     inSettings.has("Its payload is an envelope, and the lane takes none", "Set envelopes: true for the lane and restart the relay"),
+	"envelope_invalid":  inItem.has("Its envelope can't be read", mendPayload, newPayload),
+	"header_invalid":    inItem.has("One of its headers can't be sent as it is", mendPayload, newHeaders),
+	"header_reserved":   inItem.has("One of its headers is weir's, the destination's or the lane's own", mendPayload, newHeaders),
+	"headers_too_large": elsewhere.has("Its headers exceed the destination's limit", "Send it with fewer or shorter headers with weir replace, or make room for them", asIsOrFixed...),
+	"body_unsupported":  inItem.has("Its destination can't carry its body", mendPayload, newPayload),
+	"message_invalid":   elsewhere.has("SQS refuses it", "If it is too large, raise the queue's MaximumMessageSize. Otherwise send a corrected item with weir replace", asIsOrFixed...),
 
-	"meter_event_customer_not_found": {words: "Stripe accepted it, and then found no such customer"},
-	machine.CodeUnverified:           {words: "Another copy of the database or another job may have billed it, and the provider's sums can't tell"},
-	machine.CodeAlreadyCounted:       {words: "This database never got it through, but the provider's sum seems to contain it: another copy or job may have sent it"},
-	"attempts_exhausted":             {words: "No attempt got a clear answer"},
-	"horizon_reached":                {words: "No clear answer came while it was safe to send it again"},
+	reconcile.UnknownCustomer:  dropped.has("Stripe accepted it, and then found no such customer", mendCustomer),
+	machine.CodeUnverified:     {Words: "Another copy of the database or another job may have billed it, and the provider's sums can't tell"},
+	machine.CodeAlreadyCounted: {Words: "This database never got it through, but the provider's sum seems to contain it: another copy or job may have sent it"},
+	"attempts_exhausted":       {Words: "No attempt got a clear answer"},
+	"horizon_reached":          {Words: "No clear answer came while it was safe to send it again"},
 }
 
 // Codes returns the codes of the reasons that weir has words for.
@@ -159,32 +199,31 @@ func Codes() []string { return slices.Sorted(maps.Keys(reasons)) }
 
 // ReasonFor explains why items wait in a state. It also explains codes that a producer or a provider has made up.
 func ReasonFor(state machine.State, code string) Reason {
-	known := reasons[code]
-	r := Reason{Code: code, Words: known.words, Mend: known.mend, Act: Abandon.Name, place: known.place}
+	r := reasons[code]
+	r.Code = code
+	r.Act = Abandon.Name
 	switch {
 	case state == machine.Uncertain:
 		r.Words = cmp.Or(r.Words, "The provider may or may not have received it")
-		r.Mend, r.Act = "Run weir recover, which decides by the provider's sums, or by what you find in its records", Recover.Name
-	case state == machine.Rejected:
+		r.advise(Recover, "Run weir recover, which decides by the provider's sums, or by what you find in its records")
+	case state == machine.Rejected && r.place == dropped:
+		r.Act = Resend.Name
+	case state == machine.Rejected && r.Mend != mendOutside:
 		r.Words = cmp.Or(r.Words, "Its destination refused it")
-		if r.Mend != mendOutside {
-			r.Mend = mendRejected
-			r.Act = Resend.Name
-		}
-		if code == reconcile.UnknownCustomer {
-			r.Mend = mendCustomer
-		}
-		if code == "missing_at_provider" {
-			r.Mend = mendMissing
-		}
+		r.advise(Resend, mendRejected)
 	case code == machine.Held:
 		r.Act = Release.Name
-	case code == maybeSentBefore, code == repeated:
-		r.Act = Abandon.Name
-	case r.place != inItem:
+	case r.place != inItem && code != maybeSentBefore && code != repeated:
 		r.Words, r.Mend, r.Act = cmp.Or(r.Words, "It isn't sent until you requeue it"), cmp.Or(r.Mend, mendUnknown), Requeue.Name
 	}
 	return r
+}
+
+// advise replaces what the table says about a reason's cure.
+func (r *Reason) advise(act *Action, mend string, answers ...answer) {
+	r.Act = act.Name
+	r.Mend = mend
+	r.answers = answers
 }
 
 // ReasonOf is ReasonFor with what only the item itself shows.
@@ -197,8 +236,9 @@ func ReasonOf(r *machine.Record) Reason {
 // ForFate returns the reason in words that fit the items' lanes: messages have neither a provider nor sums.
 func (r Reason) ForFate(fate Fate) Reason {
 	if fate == Delivered && r.Act == Recover.Name {
-		r.Words = cmp.Or(reasons[r.Code].words, "It may or may not have arrived")
-		r.Mend = "If the consumer lacks it, or ignores repeats, send it again with weir recover --as pending"
+		r.Words = cmp.Or(reasons[r.Code].Words, "It may or may not have arrived")
+		r.advise(Recover, "If the consumer lacks it, or ignores repeats, send it again with weir recover --as pending",
+			answer{act: "recover", flags: "--as pending"})
 	}
 	return r
 }

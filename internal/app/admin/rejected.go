@@ -148,8 +148,7 @@ func (db *Database) noteWrittenOff(ctx context.Context, queue *Waiting, types la
 		}
 		if settled, err := db.writtenOff(ctx, items, types); err == nil && int64(len(settled)) == g.Items {
 			g.settled = true
-			g.Mend = "Its usage is written off: abandon it"
-			g.Act = Abandon.Name
+			g.advise(Abandon, "Its usage is written off: abandon it")
 		}
 	}
 }
