@@ -1,8 +1,10 @@
 package count
 
 import (
+	"context"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -154,7 +156,8 @@ func TestExtraPassesDoNotAgeASnapshot(t *testing.T) {
 	}
 }
 
-// The position stands still, so no tick asks the database: only the stream's signal can have the row counted.
+// The next tick is an hour away, so only the stream's signal can have the row counted. However slow the machine is, no
+// look leaves it to that tick.
 func TestStreamWakesTheCounter(t *testing.T) {
 	pgtest.LongCore(t)
 	p := newPaced(t, 1)
@@ -162,17 +165,20 @@ func TestStreamWakesTheCounter(t *testing.T) {
 	c := p.counters[0]
 	streamed := make(chan struct{}, 1)
 	c.Streamed = streamed
-	c.Position = func() uint64 { return 7 }
 	p.tick()
+	c.plan().Tick(time.Now().Add(time.Hour), 0)
 	p.record(1, 1)
+	looked(t, c.DB) // a session's first look is the slowest, and one that runs out of time puts the next off for long
+
+	ctx, stop := context.WithCancel(t.Context())
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	defer stop()
+	waiting.Go(func() { c.awaitTick(ctx) })
 	pgtest.Eventually(t, 2*time.Minute, func() bool {
-		if p.tick(); !c.plan().Idle() {
-			t.Fatal("a tick has asked")
-		}
 		if len(streamed) == 0 {
 			streamed <- struct{}{}
 		}
-		c.awaitTick(t.Context())
 		return c.Status().Rows == 1
 	})
 }

@@ -127,6 +127,7 @@ func (p *Planner) Looked(l Look) Step {
 			return Pass
 		}
 		w.leftToTick = true
+		p.caughtUp = 0 // a commit may have become visible without new WAL
 	}
 	if w.freeLooks > 0 {
 		w.freeLooks--

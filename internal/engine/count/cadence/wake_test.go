@@ -202,3 +202,18 @@ func TestOwnCommitsDoNotDelayTheNextEvent(t *testing.T) {
 		s.run(20 * ms)
 	}
 }
+
+// A look has seen the rows, so the tick doesn't take a WAL that stands still for a sign that there are none.
+func TestUsageThatIsLeftToTheTickIsCounted(t *testing.T) {
+	now := time.Now()
+	p := Planner{Interval: time.Second}
+	p.Tick(now, 7)
+	p.Passed(Result{Position: 7, Began: now, WroteAt: now, Ended: now.Add(600 * ms), EarlyMeters: true})
+	now = now.Add(900 * ms)
+	if p.Looked(Look{Position: 7, Began: now, Ended: now, NewRows: true}) != Wait {
+		t.Fatal("a slow pass delays the tick")
+	}
+	if p.Tick(p.NextTick(), 7); p.Idle() {
+		t.Error("the tick leaves the rows")
+	}
+}
