@@ -11,6 +11,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/machine"
 )
 
 func (w *world) events(q Query) []string {
@@ -197,5 +198,53 @@ func TestHourInWhichThePeriodBegins(t *testing.T) {
 		if len(r.Bills) == 1 {
 			same(t, len(r.Bills[0].Detail.Items), "1")
 		}
+	}
+}
+
+func TestHourWithSeveralPeriods(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	hour := begins.Add(day)
+	first, second := hour.Add(20*time.Minute), hour.Add(40*time.Minute)
+	w.exec(`INSERT INTO weir.edges (tenant_key, at) SELECT t, at FROM unnest('{acme,beta}'::text[]) t, unnest($1::timestamptz[]) at`,
+		[]time.Time{first, second})
+	w.use("acme", "tokens", day+10*time.Minute, 1, "")
+	w.use("acme", "tokens", day+30*time.Minute, 20, "")
+	w.use("acme", "tokens", day+50*time.Minute, 300, "")
+	w.sendInTime()
+	hourly := func(q Query) (totals []string) {
+		q.Hour = hour
+		for _, b := range w.read(q).Bills {
+			totals = append(totals, fmt.Sprint(b.Detail.Total, " in ", len(b.Detail.Items)))
+		}
+		return totals
+	}
+	same(t, hourly(Query{Name: "cus_1"}), "[1 in 1 20 in 1 300 in 1]")
+	same(t, hourly(Query{Name: "cus_1", At: first}), "[20 in 1]")
+
+	line := lineOf("tokens", 20)
+	line.Start = first
+	line.End = second
+	w.invoice(line)
+	same(t, hourly(Query{Name: "cus_1"}), "[1 in 1 20 in 1 300 in 1]")
+	same(t, hourly(Query{Name: "in_1"}), "[20 in 1]")
+}
+
+// The usage of a row that repeats a packed item is that item's, before the row is abandoned and afterwards.
+func TestRepeatIsNoUsage(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.enqueue("usage", "original", day, 100, `{}`, "")
+	w.enqueue("usage", "repeat", 5*day, 100, `{}`, "repeated")
+	w.sendInTime()
+	for _, state := range []string{"waiting", "abandoned"} {
+		if state == "abandoned" {
+			store := machine.NewStore(w.pool, machine.DefaultPolicy())
+			w.must(store.Abandon(t.Context(), 2, machine.Quarantined, machine.Operator{Actor: "ada", Reason: "a repeat"}))
+		}
+		w.invoice(lineOf("tokens", 100))
+		r := w.read(Query{Name: "in_1"})
+		bills(t, r, "tokens 100 = 100 = 100")
+		same(t, r.Invoices[0].Status, "equal")
 	}
 }

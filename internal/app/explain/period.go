@@ -11,6 +11,7 @@ type calendar struct {
 	invoice string          // "" unless only its lines are explained
 	lines   []*line         // the latest first
 	periods map[string]span // by weir's meter, at that moment
+	later   *calendar       // of another moment whose periods are explained too; nil if there is none
 }
 
 // period is the span of a bill, and its line.
@@ -19,8 +20,32 @@ type period struct {
 	line *line // nil if there is none
 }
 
-// of returns the periods to explain of an account whose usage has weir's meter. Only an invoice may have several, or none.
-func (c *calendar) of(a account, meter string) (found []period) {
+// of returns the periods to explain of an account whose usage has weir's meter.
+func (c *calendar) of(a account, meter string) (all []period) {
+	for ; c != nil; c = c.later {
+		if !slices.ContainsFunc(all, func(p period) bool { return p.has(c.at) }) {
+			all = append(all, c.atItsMoment(a, meter)...)
+		}
+	}
+	return all
+}
+
+// nextChange returns the first time after the calendar's moment at which a period begins or ends, if that is before until.
+func (c *calendar) nextChange(until time.Time) (next time.Time, found bool) {
+	times := c.bounds()
+	for _, l := range c.lines {
+		times = append(times, l.span().From, l.span().To)
+	}
+	for _, at := range ordered(times) {
+		if at.After(c.at) {
+			return at, at.Before(until)
+		}
+	}
+	return next, false
+}
+
+// atItsMoment is of without the later moments. Only an invoice may have several periods, or none.
+func (c *calendar) atItsMoment(a account, meter string) (found []period) {
 	for _, l := range c.lines {
 		if l.account != a || !c.at.IsZero() && !l.span().has(c.at) {
 			continue

@@ -54,9 +54,6 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 	r.Customers = ledger.Names(r.Customers)
 	at := cmp.Or(q.At, q.Hour)
 	err := r.readPeriods(ctx, at)
-	if err == nil && len(r.books) == 0 && q.At.IsZero() && !q.Hour.IsZero() { // the period may begin within the hour
-		err = r.readPeriods(ctx, q.Hour.Add(time.Hour-time.Second))
-	}
 	if _, latest := r.extent(); err == nil && len(r.books) == 0 && at.IsZero() && r.Kind != "invoice" && !latest.IsZero() && latest.Before(r.At) {
 		err = r.readPeriods(ctx, latest)
 	}
@@ -114,8 +111,8 @@ SELECT $1::text[] || ARRAY(SELECT tenant_key COLLATE "default" FROM unnest($1::t
 // hashingSQL has a transaction group by hashing. The planner can't know that the groups are few, and sorting takes three times as long.
 const hashingSQL = `SELECT set_config('enable_sort', 'off', true), set_config('work_mem', '32MB', true)`
 
-// readPeriods reads the usage of the periods at a moment, which may be zero, and sorts it into books.
-func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
+// readCalendar reads the periods at a moment, which may be zero.
+func (r *reader) readCalendar(ctx context.Context, at time.Time) (*calendar, error) {
 	c := &calendar{at: at.UTC(), lines: r.lines, periods: map[string]span{}}
 	var moment *time.Time
 	if r.Kind == "invoice" {
@@ -146,7 +143,7 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	r.cancelled = nil
 	for _, d := range r.sources.all {
@@ -164,6 +161,31 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 	}
 	if c.at.IsZero() && c.invoice == "" {
 		c.at = r.now()
+	}
+	return c, nil
+}
+
+// readLater adds the periods that begin within the query's hour to a calendar.
+func (r *reader) readLater(ctx context.Context, c *calendar) (err error) {
+	next, found := c.nextChange(r.q.Hour.Add(time.Hour))
+	if !found {
+		return nil
+	}
+	if c.later, err = r.readCalendar(ctx, next); err != nil {
+		return err
+	}
+	return r.readLater(ctx, c.later)
+}
+
+// readPeriods reads the usage of the periods at a moment, which may be zero, and sorts it into books. A query that names
+// only an hour gets all periods of that hour.
+func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
+	c, err := r.readCalendar(ctx, at)
+	if err == nil && r.q.At.IsZero() && !r.q.Hour.IsZero() {
+		err = r.readLater(ctx, c)
+	}
+	if err != nil {
+		return err
 	}
 	r.At, r.books = c.at, nil
 	bounds := c.bounds()
