@@ -157,7 +157,7 @@ func (l *laneMetrics) claimed(source prometheus.Counter, n int) {
 type codeLabels []string
 
 // ownCodes are the codes of outcomes that the relay makes itself.
-var ownCodes = []string{"handed_back", "exhausted", "exporter_panic", "exporter_answer"}
+var ownCodes = []string{"handed_back", "exhausted", "exporter_panic", "exporter_answer", "repeated", "removed"}
 
 func newCodeLabels(e exporter.Exporter) codeLabels {
 	if coded, ok := e.(exporter.Coded); ok {

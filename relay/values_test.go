@@ -268,3 +268,13 @@ func TestReadyMeansThatTheDatabaseHasAnswered(t *testing.T) {
 }
 
 func logTo(said *strings.Builder) *slog.Logger { return slog.New(slog.NewTextHandler(said, nil)) }
+
+// The log and the metrics name the reasons for which a claim bars an item, whatever the exporter.
+func TestBarredItemsKeepTheirCodes(t *testing.T) {
+	for _, code := range []string{"repeated", "removed"} {
+		outcome, _ := new(sender).withhold(&machine.Item{Barred: code})
+		if got := newCodeLabels(nil).of(outcome.Code); got != code {
+			t.Errorf("got the label %s, want %s", got, code)
+		}
+	}
+}

@@ -133,10 +133,13 @@ func unverifiable(f *Flow) (all []problem.Case) {
 // unbilled reports whether a group of the queue has items for a billing provider, which nobody has held back or
 // written off.
 func (f *Flow) unbilled(g Group) bool {
-	return g.Code != machine.Held && !g.settled && slices.ContainsFunc(g.Lanes, f.types.bills)
+	return g.Code != machine.Held && g.Code != repeated && !g.settled && slices.ContainsFunc(g.Lanes, f.types.bills)
 }
 
 // mayBeInvoiced reports whether an invoice may wait for the items of a group of the queue.
 func (f *Flow) mayBeInvoiced(g Group) bool {
+	if g.Code == repeated {
+		return false
+	}
 	return len(g.Lanes) == 0 || slices.ContainsFunc(g.Lanes, func(lane string) bool { return !f.types.onlyMessages(lane) })
 }

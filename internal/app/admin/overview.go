@@ -30,7 +30,7 @@ type Overview struct {
 	// items that may be billed twice. Neither is known without an audit.
 	Lost  *int64 `json:"lost"`
 	Twice *int64 `json:"billed_twice"`
-	// Unbilled are the items of the queue, and the Unserved ones, whose lane no relay has.
+	// Unbilled are the items of the queue except repeats, and the Unserved ones, whose lane no relay has.
 	Unbilled *int64         `json:"not_billed"`
 	Unserved int64          `json:"without_a_lane"`
 	Needs    []problem.Case `json:"needs"`
@@ -83,6 +83,11 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	}
 	if o.QueueErr == nil && f.BacklogErr == nil {
 		o.Unbilled = new(o.Queue.Items + o.Unserved)
+		for _, g := range o.Queue.Groups {
+			if g.Code == repeated {
+				*o.Unbilled -= g.Items
+			}
+		}
 	}
 	s := cmp.Or(o.Safety, &monitor.Safety{})
 	if s.Audited != nil || s.Unstaged > 0 {

@@ -99,3 +99,17 @@ func TestUnbilledUsageCoversEveryStage(t *testing.T) {
 	s.run("queue").wants(exitOK, "known (Acme)", "cus_1 (Shop)")
 	s.showsUnbilled("explain cus_known", "usage.drift known 25", "held.unknown_meter known 9")
 }
+
+// A row that repeats a packed item is to be abandoned, but its usage was billed.
+func TestRepeatIsNotUnbilled(t *testing.T) {
+	c, db := onDatabase(t)
+	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, quarantine_reason, payload)
+		SELECT 'acme', why, 'test', why, jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', n, 'timestamp', now())
+		  FROM (VALUES ('repeated', 100), ('unclear', 7)) v (why, n)`)
+	c.showsUnbilled("status", "items.quarantined acme 7")
+	var status struct{ Subtitle string }
+	c.run("status", "--json").json(&status)
+	if !strings.Contains(status.Subtitle, "until somebody acts: 1 item.") {
+		t.Errorf("the status says: %s", status.Subtitle)
+	}
+}

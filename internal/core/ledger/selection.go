@@ -200,12 +200,16 @@ const (
 const earlySQL = `
    AND o.inserted_at >= @since::timestamptz - interval '35 days'`
 
+// noRepeatSQL leaves out the rows that repeat a packed item, which has their usage.
+const noRepeatSQL = `
+   AND d.quarantine_reason IS DISTINCT FROM 'repeated'`
+
 // The planner has no statistics for outbox_customer_idx, so LIMIT 1 keeps each look-up of a delivery one by index.
 const byCustomerSQL = `
   FROM weir.outbox o
  CROSS JOIN LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id LIMIT 1) d
  WHERE o.exporter = @lane
-   AND ` + IndexedSQL + throughCustomerIndexSQL + earlySQL
+   AND ` + IndexedSQL + throughCustomerIndexSQL + earlySQL + noRepeatSQL
 
 // throughCustomerIndexSQL is always true after IndexedSQL. It makes any other index than outbox_customer_idx look
 // expensive, as through_line_index does in machine/sql/order.sql. The primary key has inserted_at too, and looks as cheap
@@ -287,7 +291,7 @@ var Expired = Selection{name: "expired items", from: laneSQL + ` AND o.mode = @m
 
 // OfAll also selects the usage that names no customer. It needs Since, and reads all items, so no timer may use it.
 var OfAll = Selection{name: "items", from: fromOutboxSQL + `
- WHERE o.exporter = @lane` + earlySQL + ` AND o.subject_kind <> 'adjustment'`}.orPackedOfLane().inPacks(earlySQL)
+ WHERE o.exporter = @lane` + earlySQL + noRepeatSQL + ` AND o.subject_kind <> 'adjustment'`}.orPackedOfLane().inPacks(earlySQL)
 
 // Between selects the items with an id above one, and up to another.
 func Between(after, last int64) Selection {

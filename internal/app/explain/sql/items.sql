@@ -30,6 +30,7 @@
                 THEN to_timestamp((o.payload ->> 'timestamp')::bigint) END AS at
       FROM stored o
      WHERE o.payload ->> 'customer' = ANY ($1) AND o.subject_kind <> 'threshold' AND o.payload ?| '{meter,feature}'
+       AND o.quarantine_reason IS DISTINCT FROM 'repeated' -- its usage is that of a packed item
     OFFSET 0
 ), items AS (
     SELECT o.id, o.exporter, o.mode, o.payload ->> 'customer' COLLATE "C" AS customer,
