@@ -30,7 +30,12 @@ const (
 
 	// packLease is more than a slice takes. If a relay dies in one, packing waits so long.
 	packLease = 5 * time.Minute
+	// sliceTimeout turns a packer that hangs or crawls into a failure that can be reported.
+	sliceTimeout = time.Hour
 )
+
+// errLocked is the failure of a slice that has packed nothing.
+var errLocked = errors.New("another transaction has locked those that are due: end it, as found in pg_stat_activity")
 
 // packPlace is how far all relays have come in packing a lane. The ids are those behind which the next slices begin.
 type packPlace struct {
@@ -47,20 +52,27 @@ type packing struct {
 }
 
 // Pack packs the finished items of a lane that are due, unless another relay is at it. It returns how many, also if it
-// fails.
+// fails. It fails whenever it makes no progress, so that its job can report that.
 func Pack(ctx context.Context, db machine.DB, lane string) (packed int64, err error) {
 	p := packing{store: purge.Store{DB: db}, lane: lane}
-	task := turn.Task{DB: db, Column: turn.Packs, Key: "pack/" + lane, Lease: packLease}
 	for more := true; more && err == nil; {
-		mine, takeErr := task.Take(ctx, &p.place)
-		if takeErr != nil || !mine.Mine {
-			return p.packed, takeErr
-		}
-		more, err = p.next(ctx)
-		place, _ := json.Marshal(p.place) // two numbers: it can't fail
-		err = errors.Join(err, mine.End(ctx, 0, `, result = $4::text::json`, string(place)))
+		more, err = p.takeTurn(ctx)
 	}
 	return p.packed, err
+}
+
+// takeTurn is next, unless another relay has the turn.
+func (p *packing) takeTurn(ctx context.Context) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sliceTimeout)
+	defer cancel()
+	task := turn.Task{DB: p.store.DB, Column: turn.Packs, Key: "pack/" + p.lane, Lease: packLease}
+	mine, err := task.Take(ctx, &p.place)
+	if err != nil || !mine.Mine {
+		return false, err
+	}
+	more, err = p.next(ctx)
+	place, _ := json.Marshal(p.place) // two numbers: it can't fail
+	return more, errors.Join(err, mine.End(ctx, 0, `, result = $4::text::json`, string(place)))
 }
 
 // next packs one slice, and reports whether another may be due.
@@ -74,8 +86,9 @@ func (p *packing) next(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	if first > 0 && overdue+full > 0 {
+		was := p.place.Due
 		_, err := p.slice(ctx, &p.place.Due, math.MaxInt64, mostInSlice)
-		return true, err
+		return p.place.Due > was, err // young items may lie before old ones
 	}
 
 	before := p.packed
@@ -140,7 +153,8 @@ func (p *packing) pack(ctx context.Context, items []purge.Packable) error {
 	if err := p.plan(ctx, packs); err != nil {
 		return err
 	}
-	return paced(ctx, false, func(ctx context.Context) (bool, error) {
+	before := p.packed
+	err := paced(ctx, false, func(ctx context.Context) (bool, error) {
 		if sunk, err := p.store.SinkIdentities(ctx); sunk || err != nil || len(packs) == 0 {
 			return sunk, err
 		}
@@ -154,6 +168,14 @@ func (p *packing) pack(ctx context.Context, items []purge.Packable) error {
 		p.packed += n
 		return true, err
 	})
+	if err != nil || p.packed > before {
+		return err
+	}
+	left, err := p.store.Packable(ctx, p.lane, items[0].ID-1, items[0].ID) // another relay may have been faster
+	if err == nil && len(left) > 0 {
+		return errLocked
+	}
+	return err
 }
 
 // plan notes the leader of each item, in the order of their ids.

@@ -1,10 +1,13 @@
 package retention
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/base/fetch"
@@ -101,7 +104,11 @@ UPDATE weir.outbox SET payload = payload || jsonb_build_object('timestamp', now(
 		t.Fatal(err)
 	}
 	const leftSQL = `SELECT array_agg(id ORDER BY id)::text FROM weir.outbox`
-	wantPacked(t, db, 5)
+	for _, want := range []int64{5, 0} {
+		if got, err := Pack(t.Context(), relaytest.Pool(t, db), "stripe"); got != want || !errors.Is(err, errLocked) {
+			t.Fatalf("packed %d items, want %d and the news of a lock: %v", got, want, err)
+		}
+	}
 	wantText(t, db, leftSQL, "{1,2,4,5,7}")
 
 	if err := locker.Rollback(t.Context()); err != nil {
@@ -214,4 +221,19 @@ func TestForeignKeyStopsPacking(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	wantText(t, db, `SELECT count(*)::text FROM notes`, "1")
+}
+
+// After a clock was set back, a million ids lie between young items and one from the future.
+func TestPackerDoesNotSpinBeforeYoungItems(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, fmt.Sprintf(`
+SET LOCAL session_replication_role = replica;
+INSERT INTO weir.outbox (id, tenant_key, subject_ref, mode, payload, inserted_at) OVERRIDING SYSTEM VALUE
+SELECT n, 't', n, 'test', '{}', now() + CASE WHEN n > %[1]d THEN interval '1 day' ELSE '0' END
+  FROM (SELECT generate_series(1, %[1]d) UNION ALL SELECT 2 * %[2]d) ids (n)`, packPage, mostInSlice))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if packed, err := Pack(ctx, relaytest.Pool(t, db), "stripe"); packed != 0 || err != nil {
+		t.Errorf("packed %d items: %v", packed, err)
+	}
 }
