@@ -70,7 +70,7 @@ func (f *Finder) Announced(id int64) {
 const lookSQL = `
 SELECT pg_snapshot_xmin(s)::text::bigint,
        pg_snapshot_xmax(s)::text::bigint + age(pg_snapshot_xmax(s)::xid),
-       coalesce(d.id, 0), coalesce(d.xmin, '0'), coalesce(d.lane, 0), coalesce(d.due, false)
+       coalesce(d.id, 0), coalesce(d.xmin, '0'), coalesce(d.lane, 0), coalesce(d.due, false), coalesce(d.old, false)
   FROM pg_current_snapshot() s
   LEFT JOIN (
        SELECT d.*
@@ -78,7 +78,8 @@ SELECT pg_snapshot_xmin(s)::text::bigint,
         CROSS JOIN LATERAL (
               SELECT id, xmin,
                      CASE WHEN open THEN array_position($3::text[], exporter) END AS lane,
-                     state = 'pending' AND next_attempt_at <= clock_timestamp() AS due
+                     state = 'pending' AND next_attempt_at <= clock_timestamp() AS due,
+                     accepted_at < now() - interval '24 hours' AS old
                 FROM weir.deliveries
                WHERE id BETWEEN unread.low AND unread.high
                ORDER BY id DESC
@@ -91,6 +92,7 @@ type row struct {
 	transaction uint32
 	lane        int // counted from 1; 0 if it is settled, or another relay's
 	due         bool
+	old         bool // the gaps below it are those of packed or removed items, and not of running transactions
 }
 
 // Look reads a page of unread rows, and returns what it has found in each lane. more reports that the page was full.
@@ -104,7 +106,7 @@ func (f *Finder) Look(ctx context.Context) (found []Found, more bool, err error)
 	var r row
 	var xmin, next uint64
 	lows, highs := f.unread.newestFirst()
-	columns := []any{&xmin, &next, &r.id, &r.transaction, &r.lane, &r.due}
+	columns := []any{&xmin, &next, &r.id, &r.transaction, &r.lane, &r.due, &r.old}
 	err = fetch.Rows(ctx, f.DB, "look for new items", lookSQL, lows, highs, f.Lanes, page).Each(columns, func() error {
 		if r.id != 0 {
 			all = append(all, r)
@@ -116,10 +118,15 @@ func (f *Finder) Look(ctx context.Context) (found []Found, more bool, err error)
 	}
 	slices.SortFunc(all, func(a, b row) int { return cmp.Compare(a.id, b.id) })
 	ids := make([]int64, len(all))
+	var old int64
 	for i, r := range all {
 		ids[i] = r.id
+		if r.old {
+			old = r.id
+		}
 	}
 	f.unread.read(ids)
+	f.unread.closeBelow(old)
 	more = len(all) == page
 	if !more {
 		f.unread.close(xmin, next, time.Now())

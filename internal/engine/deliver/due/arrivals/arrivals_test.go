@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -89,6 +90,21 @@ func TestGapOfARollbackCloses(t *testing.T) {
 		look(t, f, false, Found{}, Found{})
 		return len(f.unread.spans) == 1
 	})
+}
+
+// Packing leaves gaps between the old items of other lanes. Each further look would search all of them.
+func TestGapsAmongOldItemsCloseAtOnce(t *testing.T) {
+	db := pgtest.Migrated(t)
+	enqueue(t, db.Pool(), "a", 100)
+	aged.Finish(t, db.Pool())
+	db.Exec(t, `WITH d AS (DELETE FROM weir.deliveries WHERE id % 2 = 1) DELETE FROM weir.outbox WHERE id % 2 = 1`)
+	slow := begin(t, db)
+	late := enqueue(t, slow, "a", 1)
+	f := finder(t, db)
+	look(t, f, false, only(enqueue(t, db.Pool(), "a", 1)), Found{})
+	if gaps := f.unread.spans[:len(f.unread.spans)-1]; !slices.Equal(gaps, []span{{low: late[0], high: late[0]}}) {
+		t.Errorf("want only the gap of the running transaction, got %v", gaps)
+	}
 }
 
 func TestItemsAroundABulkAreFoundAndTheBulkIsLeftToASweep(t *testing.T) {

@@ -72,6 +72,10 @@ func (u *unread) close(xmin, next uint64, now time.Time) {
 	if xmin < u.closing.next || now.Sub(u.closing.since) < gapLeast {
 		return
 	}
-	u.spans = slices.DeleteFunc(u.spans, func(s span) bool { return s.high < u.closing.below })
+	u.closeBelow(u.closing.below)
 	u.closing = closing{below: u.next(), next: next, since: now}
+}
+
+func (u *unread) closeBelow(id int64) {
+	u.spans = slices.DeleteFunc(u.spans, func(s span) bool { return s.high < id })
 }
