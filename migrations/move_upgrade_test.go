@@ -9,8 +9,8 @@ import (
 )
 
 // moveNow moves the rows of the outbox table $t under today's schema as a relay does: the usual way, and then a search.
-const moveNow = `SELECT weir.move_usual('$t', 1000, NULL, NULL, NULL, NULL);
-	SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}');`
+const moveNow = `SELECT weir.move_usual('$t', 1000, NULL, NULL, NULL);
+	SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, 0, 0, false, '{}');`
 
 // An entry has moved three rows under the schema of release 0.8.0.
 func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
@@ -54,7 +54,7 @@ func TestRowsThatComeAgainAcrossTheUpgrade(t *testing.T) {
 
 	for table, c := range cases {
 		run(table, c.after)
-		run(table, `SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`)
+		run(table, `SELECT weir.move_searched('$t', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`)
 		const state = `SELECT count(*) || ' items' || coalesce(', ' || nullif(count(quarantine_reason), 0) || ' quarantined', '')
 			|| coalesce((SELECT CASE WHEN error LIKE '%key_version%' THEN ', restarted' ELSE error END
 			FROM weir.held_rows WHERE subscription = '$t'), '') FROM weir.outbox WHERE exporter = '$t'`

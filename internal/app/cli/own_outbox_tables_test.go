@@ -161,7 +161,7 @@ func TestOutboxTablesOfTwoDatabases(t *testing.T) {
 		var preview Upgrade
 		c.run("--database", label, "migrate", "up", "--json").json(&preview)
 		c.run("--database", label, "migrate", "up", "--yes", "--token", preview.Token).wants(exitOK, "Applied")
-		db.Exec(t, `SELECT weir.move_searched('outbox', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`)
+		db.Exec(t, `SELECT weir.move_searched('outbox', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`)
 		finds(t, db, `SELECT subject_ref FROM weir.items`, label+"/public.outbox:1")
 	}
 	databases["us"].Exec(t, `UPDATE weir.outbox_tables SET origin = NULL`) // as release 0.7.0 has stored it

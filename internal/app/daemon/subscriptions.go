@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -122,17 +121,12 @@ func (s *subscriptions) relayState() inserted.State {
 	return state
 }
 
-// messageLanes names the lanes that don't send to a billing provider.
-func (w *work) messageLanes() []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(w.Settings.Lanes)), w.Settings.Bills)
-}
-
 // follow adds the subscriptions.
 func (w *work) follow(s *subscriptions, polled *polledPosition) {
 	if !w.with.Once { // then the lanes begin with a sweep, after the last move
 		s.relay = w.relay
 		for _, f := range s.movers {
-			f.Join(inserted.Source{Feed: s.feed, MessageLanes: w.messageLanes(), State: s.recentState()})
+			f.Join(inserted.Source{Feed: s.feed, State: s.recentState()})
 			f.HandOverTo(s.desks)
 		}
 	}

@@ -5,8 +5,6 @@ import "time"
 // Source is what a relay tells the mover of an outbox table.
 type Source struct {
 	Feed *Feed
-	// MessageLanes are the lanes whose payloads need no check for Stripe.
-	MessageLanes []string
 	// State is called before each move.
 	State func() State
 }

@@ -115,7 +115,7 @@ func TestReferencesOfSeveralDatabases(t *testing.T) {
 		if _, err := step.settings.Apply(t.Context(), db.Pool(), true); err != nil {
 			t.Fatal(err)
 		}
-		db.Exec(t, `INSERT INTO public.t (k, payload) VALUES ('acme', '{}'); SELECT weir.move_searched(name, 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}') FROM weir.outbox_tables`)
+		db.Exec(t, `INSERT INTO public.t (k, payload) VALUES ('acme', '{}'); SELECT weir.move_searched(name, 1000, NULL, NULL, NULL, 0, 0, false, '{}') FROM weir.outbox_tables`)
 		const sql = `SELECT count(*) FROM weir.outbox WHERE subject_ref ~ $1`
 		if n, err := fetch.Value[int](t.Context(), db.Pool(), "count", sql, "^"+step.reference+"$"); n != 1 {
 			t.Errorf("step %d: %d items have the reference %s: %v", i, n, step.reference, err)

@@ -33,7 +33,7 @@ func TestSettingsDropNoFunctionOfTheSchema(t *testing.T) {
 	if names, err := fetch.Value[[]string](t.Context(), db.Pool(), "list", dropped); len(names) > 0 || err != nil {
 		t.Errorf("%v were dropped: %v", names, err)
 	}
-	db.Exec(t, `INSERT INTO public.t (k, payload) VALUES ('acme', '{}'); SELECT weir.move_searched(name, 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}') FROM weir.outbox_tables`)
+	db.Exec(t, `INSERT INTO public.t (k, payload) VALUES ('acme', '{}'); SELECT weir.move_searched(name, 1000, NULL, NULL, NULL, 0, 0, false, '{}') FROM weir.outbox_tables`)
 	if n, err := fetch.Value[int](t.Context(), db.Pool(), "count", `SELECT count(*) FROM weir.outbox`); n != 1 {
 		t.Errorf("%d items: %v", n, err)
 	}

@@ -36,8 +36,8 @@ func TestSequenceThatDoesNotKeepTheOrder(t *testing.T) {
 		{`ALTER SEQUENCE public.t_id_seq INCREMENT 1`, "", ""},
 		{`INSERT INTO public.t (id, k, payload) VALUES (5, 'a', '{}')`, foreign, ""},
 		{`SELECT setval('public.t_id_seq', 5); INSERT INTO public.t (k, payload) VALUES ('a', '{}')`, "", ""},
-		{`SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}'); UPDATE weir.outbox_tables SET moved_keys = moved_keys - 'at'`, "", ""},
-		{`INSERT INTO public.t (id, k, payload) VALUES (1000, 'a', '{}'); SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`, foreign, foreign},
+		{`SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, 0, 0, false, '{}'); UPDATE weir.outbox_tables SET moved_keys = moved_keys - 'at'`, "", ""},
+		{`INSERT INTO public.t (id, k, payload) VALUES (1000, 'a', '{}'); SELECT weir.move_searched('t', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`, foreign, foreign},
 	} {
 		db.Exec(t, step.change)
 		for role, want := range []string{step.toOwner, step.toRelay} {

@@ -32,7 +32,7 @@ func (w outboxWorld) streaming() snapshotWorld {
 	}
 	w.exec(`SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')`)
 	w.mover.mover.db = s.counter
-	w.mover.Join(inserted.Source{Feed: s.feed, MessageLanes: []string{"events"}, State: func() inserted.State { return *s.state }})
+	w.mover.Join(inserted.Source{Feed: s.feed, State: func() inserted.State { return *s.state }})
 	return s
 }
 

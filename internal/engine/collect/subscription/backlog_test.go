@@ -80,7 +80,7 @@ func TestBacklogKeepsTheOrder(t *testing.T) {
 
 	// Another relay moves some of the rows. The table isn't empty just because a look-up finds few.
 	w.beginBacklog(20)
-	w.exec(`SELECT weir.move_searched('events', 3, NULL, NULL, NULL, NULL, 0, 0, false, '{}');
+	w.exec(`SELECT weir.move_searched('events', 3, NULL, NULL, NULL, 0, 0, false, '{}');
 		SELECT emit('a', 21); UPDATE weir.outbox_tables SET emptied_at = '2000-01-01'`)
 	if done := w.moveFive(); done.Items != 2 || !done.More {
 		t.Errorf("want two items and more to come, got %+v", done)

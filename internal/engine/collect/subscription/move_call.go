@@ -39,7 +39,6 @@ type request struct {
 	subscription string
 	pageSize     int
 	history      *string        // no row is moved in another one; nil: the one in weir.home
-	messageLanes []string       // for weir.vet
 	emptiedAgo   *time.Duration // no row was pending then, except in held lines
 	place        pgtype.TID     // of the entry in weir.outbox_tables, as the latest move has left it
 
@@ -121,7 +120,7 @@ const (
 
 const usualSQL = `
 SELECT ` + movedColumns + `, ` + findingsColumns + `, coalesce(cause, ''), coalesce(error_code, '')
-  FROM weir.move_usual($1, $2, $3, $4, $5, $6)`
+  FROM weir.move_usual($1, $2, $3, $4, $5)`
 
 func (q request) usual(ctx context.Context, db DB) (r moved, f findings, d decline, err error) {
 	results := []any{&f.table, &f.timed, &f.quiet, &f.wastedPages, &d.cause, &d.errorCode}
@@ -131,7 +130,7 @@ func (q request) usual(ctx context.Context, db DB) (r moved, f findings, d decli
 
 const searchSQL = `
 SELECT ` + carefulColumns + `, ` + findingsColumns + `, key_columns, running, coalesce(fingerprint, '')
-  FROM weir.move_searched($1, $2, $3, $4, $5, $6, $7, $8, bloated => $9, new_keys => $10)`
+  FROM weir.move_searched($1, $2, $3, $4, $5, $6, $7, bloated => $8, new_keys => $9)`
 
 // search also makes sure that none of the rows with the primary keys newKeys is a draft.
 func (q request) search(ctx context.Context, db DB, bloated bool, newKeys []string) (r moved, f findings, err error) {
@@ -142,7 +141,7 @@ func (q request) search(ctx context.Context, db DB, bloated bool, newKeys []stri
 
 const announcedSQL = `
 SELECT ` + carefulColumns + `, running, blocked IS TRUE
-  FROM weir.move_announced($1, $2, $3, $4, $5, $6, $7, $8, keys => $9, unannounced => $10, fingerprint => $11)`
+  FROM weir.move_announced($1, $2, $3, $4, $5, $6, $7, keys => $8, unannounced => $9, fingerprint => $10)`
 
 // lookUp is the result of a move that has looked up rows by their primary keys.
 type lookUp struct {
@@ -158,7 +157,7 @@ func (q request) announced(ctx context.Context, db DB, keys []string, unannounce
 
 const listedSQL = `
 SELECT ` + carefulColumns + `, blocked IS TRUE
-  FROM weir.move_listed($1, $2, $3, $4, $5, $6, $7, $8, keys => $9, fingerprint => $10)`
+  FROM weir.move_listed($1, $2, $3, $4, $5, $6, $7, keys => $8, fingerprint => $9)`
 
 func (q request) listed(ctx context.Context, db DB, keys []string, fingerprint string) (r lookUp, err error) {
 	err = q.callCarefully(ctx, db, listedSQL, []any{keys, fingerprint}, &r.moved, []any{&r.blocked})
@@ -177,7 +176,7 @@ func (q request) callCarefully(ctx context.Context, db DB, sql string, arguments
 func (q request) call(ctx context.Context, db DB, sql string, arguments []any, r *moved, results []any) error {
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
-	arguments = slices.Concat([]any{q.subscription, q.pageSize, q.history, q.messageLanes, q.emptiedAgo, q.place}, arguments)
+	arguments = slices.Concat([]any{q.subscription, q.pageSize, q.history, q.emptiedAgo, q.place}, arguments)
 	results = slices.Concat([]any{&r.place, &r.outcome, &r.reached, &r.ids, &r.lanes, &r.took}, results)
 	began := time.Now()
 	err := q.desk.Offer(handover.Job{

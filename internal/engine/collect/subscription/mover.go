@@ -158,7 +158,6 @@ func (m *mover) request(a attempt) request {
 	}
 	if m.relay != nil {
 		q.history = &a.relay.History
-		q.messageLanes = m.relay.MessageLanes
 	}
 	m.handovers.prepare(&q, m.follower.expectsRows)
 	return q

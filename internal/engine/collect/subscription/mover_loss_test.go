@@ -185,7 +185,7 @@ func TestTwoEntriesOnOneLaneAreNamed(t *testing.T) {
 	}
 	w.exec(`ALTER TABLE outbox ADD events bool, ADD twin bool;
 		SELECT weir.configure_outbox_tables($${` + entry("events") + `,` + entry("twin") + `}$$, true);
-		SELECT emit('a', 1); SELECT weir.move_searched('twin', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`)
+		SELECT emit('a', 1); SELECT weir.move_searched('twin', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`)
 	w.empty()
 	w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%subscriptions.twin sends this table to the same lane%'`, "1")
 }
@@ -194,7 +194,7 @@ func TestCopyMovesNothing(t *testing.T) {
 	w := outbox(t).plain()
 	w.exec(`UPDATE weir.home SET history = history || '0', seen_at = now(); SELECT emit('a', 1)`)
 	w.sends("")
-	w.has(`SELECT outcome FROM weir.move_searched('events', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`, "copy")
+	w.has(`SELECT outcome FROM weir.move_searched('events', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`, "copy")
 	w.has(`SELECT count(*) FROM outbox`, "1")
 }
 

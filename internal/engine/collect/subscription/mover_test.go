@@ -208,7 +208,7 @@ func TestRowThatIsPendingAgainIsNotSentTwice(t *testing.T) {
 func TestOneRelayMovesAtATime(t *testing.T) {
 	w := outbox(t)
 	w.exec(`SELECT emit('a', 1)`)
-	commit := w.open(`SELECT weir.move_searched('events', 1000, NULL, NULL, NULL, NULL, 0, 0, false, '{}')`)
+	commit := w.open(`SELECT weir.move_searched('events', 1000, NULL, NULL, NULL, 0, 0, false, '{}')`)
 	w.exec(`SELECT emit('a', 2)`)
 	if _, err := w.mover.cut(t.Context()); !errors.Is(err, ErrBusy) {
 		t.Errorf("beside another move: %v", err)

@@ -1,7 +1,7 @@
 -- Begins a move, whatever its way: takes the lock, finds the entry, and makes sure that this database is no copy.
 -- refusal is unknown, busy or copy if no row may be moved. since is when the table was last known to be empty. holding
 -- says that rows are held. alone says that no other transaction was writing, so every commit in the WAL is visible.
-CREATE OR REPLACE FUNCTION weir.begin_move(subscription text, history text, message_lanes text[], emptied_ago interval, INOUT place tid, OUT refusal text, OUT entry weir.outbox_tables, OUT since timestamp with time zone, OUT holding boolean, OUT alone boolean)
+CREATE OR REPLACE FUNCTION weir.begin_move(subscription text, history text, emptied_ago interval, INOUT place tid, OUT refusal text, OUT entry weir.outbox_tables, OUT since timestamp with time zone, OUT holding boolean, OUT alone boolean)
  RETURNS record
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -44,7 +44,6 @@ BEGIN
     END IF;
 
     ignored := set_config('TimeZone', entry.settings ->> 'time_zone', true);
-    ignored := set_config('weir.message_lanes', message_lanes::text, true); -- for weir.vet
     SET CONSTRAINTS ALL IMMEDIATE; -- at the commit, a row's error would stop all others
     since := greatest(entry.emptied_at, now() - emptied_ago);
     PERFORM FROM weir.held_rows h WHERE h.subscription = subscription LIMIT 1;

@@ -6,7 +6,7 @@
 -- fingerprint is that of the latest search, and blocked says that the move has changed it by holding a line.
 --
 -- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
-CREATE OR REPLACE FUNCTION weir.move_announced(subscription text, page_size integer, history text, message_lanes text[], emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, keys text[], unannounced bigint[], fingerprint text, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT blocked boolean, OUT running bigint[])
+CREATE OR REPLACE FUNCTION weir.move_announced(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, keys text[], unannounced bigint[], fingerprint text, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT blocked boolean, OUT running bigint[])
  RETURNS record
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -28,7 +28,7 @@ CREATE OR REPLACE FUNCTION weir.move_announced(subscription text, page_size inte
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    move constant record := weir.begin_move(subscription, history, message_lanes, emptied_ago, place);
+    move constant record := weir.begin_move(subscription, history, emptied_ago, place);
     held record;
     page record;
     done record;

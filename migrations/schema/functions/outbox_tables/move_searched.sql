@@ -7,7 +7,7 @@
 -- the table's fingerprint. There is no fingerprint if the move may have changed the held lines.
 --
 -- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
-CREATE OR REPLACE FUNCTION weir.move_searched(subscription text, page_size integer, history text, message_lanes text[], emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, bloated boolean, new_keys text[], OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT key_columns text[], OUT running bigint[], OUT fingerprint text)
+CREATE OR REPLACE FUNCTION weir.move_searched(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, bloated boolean, new_keys text[], OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT key_columns text[], OUT running bigint[], OUT fingerprint text)
  RETURNS record
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -29,7 +29,7 @@ CREATE OR REPLACE FUNCTION weir.move_searched(subscription text, page_size integ
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    move  constant record := weir.begin_move(subscription, history, message_lanes, emptied_ago, place);
+    move  constant record := weir.begin_move(subscription, history, emptied_ago, place);
     entry constant weir.outbox_tables := move.entry;
     held  record;
     page  record;

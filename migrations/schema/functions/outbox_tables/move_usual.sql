@@ -2,7 +2,7 @@
 -- unusual, it changes nothing, its outcome is declined, and cause says why. error_code is the SQLSTATE of the cause error.
 --
 -- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
-CREATE OR REPLACE FUNCTION weir.move_usual(subscription text, page_size integer, history text, message_lanes text[], emptied_ago interval, INOUT place tid, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT cause text, OUT error_code text)
+CREATE OR REPLACE FUNCTION weir.move_usual(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT cause text, OUT error_code text)
  RETURNS record
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -24,7 +24,7 @@ CREATE OR REPLACE FUNCTION weir.move_usual(subscription text, page_size integer,
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    move    constant record := weir.begin_move(subscription, history, message_lanes, emptied_ago, place);
+    move    constant record := weir.begin_move(subscription, history, emptied_ago, place);
     entry   constant weir.outbox_tables := move.entry;
     emptied boolean;
 BEGIN
