@@ -7,9 +7,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/engine/retention"
 	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/machine"
 )
@@ -97,4 +99,28 @@ func TestItemsThatMustNotBePacked(t *testing.T) {
 	f.play("a SELECT weir.settle_two_ways('sum', true, now())")
 	aged.Pack(t, f.get("a").DB)
 	f.has("a", referencesSQL+`weir.outbox`, "oldest")
+}
+
+// Counting has stalled for three days, while each event was recorded in both ways.
+func TestPackingWaitsForUncountedCopies(t *testing.T) {
+	f := newFleet(t, "a")
+	db := f.dbs["a"].Pool()
+	f.play("count a")
+	commit(t, f.dbs["a"], func(tx pgx.Tx) error {
+		_, err := tx.Exec(t.Context(), event("", "doubled", "sum")+`;
+			INSERT INTO weir.usage (tenant_key, meter, value, at, inserted_at)
+			VALUES ('t', 'sum', 5, '2026-03-10T12:00:00Z', now() - interval '72 hours')`)
+		aged.Finish(t, tx) // the transaction's id is the sign of a copy
+		return err
+	})
+	if packed, err := retention.Pack(t.Context(), db, "stripe"); packed > 0 || !pgerr.Is(err, "55000") {
+		t.Errorf("packed %d items before the copy was counted: %v", packed, err)
+	}
+	f.play("count a")
+	f.has("a", `SELECT string_agg(meter, ' ') FROM weir.two_ways WHERE since IS NOT NULL`, "sum")
+	f.has("a", `SELECT sum(amount)::text FROM weir.settle_two_ways('sum', true, now())`, "5")
+	f.play("count a")
+	if packed, err := retention.Pack(t.Context(), db, "stripe"); packed == 0 || err != nil {
+		t.Errorf("packed %d items after the answer: %v", packed, err)
+	}
 }
