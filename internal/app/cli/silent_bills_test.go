@@ -35,7 +35,7 @@ func TestAuditShowsWhatTheTableHides(t *testing.T) {
 
 	dismiss := []string{"usage", "settle", "--table", "calls", "--why", "stopped", "--dismiss"}
 	c.run("run", "--once").wants(exitOK) // or doctor fails for usage that nobody counts
-	c.run("doctor").wants(exitOK, "weir usage settle --table calls --why stopped --dismiss")
+	c.run("doctor").wants(exitFindings, "weir usage settle --table calls --why stopped --dismiss")
 	c.run(dismiss...).wants(exitOK, "none in 30 rows", "ends the warning")
 	var preview struct{ Token string }
 	c.run(append(dismiss, "--json")...).wants(exitOK).json(&preview)

@@ -82,13 +82,13 @@ func TestSecondSubscriptionIsFoundBetweenTwoSearches(t *testing.T) {
 	w.doubled(state, "cus_1")
 }
 
-func TestPayersWithoutACustomerAreOneWarning(t *testing.T) {
+func TestPayersWithoutACustomerAreOneTicket(t *testing.T) {
 	w := newWorld(t)
 	w.say(-3*day, `INSERT INTO accounts VALUES ('a', NULL, true), ('b', NULL, true), ('c', 'cus', true), ('d', NULL, NULL)`)
 	w.say(-2*time.Hour, `UPDATE accounts SET customer = NULL, paying = true`)
 	warnings, err := payers.WithoutCustomer(t.Context(), w.pool, []string{"stripe"})
 	w.must(err)
-	if len(warnings) != 1 || warnings[0].Fails() || !strings.Contains(fmt.Sprint(warnings), "2 tenants") {
+	if len(warnings) != 1 || !warnings[0].Fails() || !strings.Contains(fmt.Sprint(warnings), "2 tenants") {
 		t.Errorf("got %+v", warnings)
 	}
 }
