@@ -16,6 +16,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
 )
@@ -48,9 +50,9 @@ type Lane struct {
 	// OnlyMessages reports that it carries no usage.
 	OnlyMessages bool `json:"only_messages,omitempty"`
 	// InTable is the outbox table whose rows have waited longest for it, or nil.
-	InTable *monitor.TableLag `json:"waiting_in_table,omitempty"`
+	InTable *outboxtable.TableLag `json:"waiting_in_table,omitempty"`
 	// InUsage says since when raw usage for it is overdue that isn't in an item yet, or is nil.
-	InUsage *monitor.UsageLag `json:"waiting_usage,omitempty"`
+	InUsage *count.UsageLag `json:"waiting_usage,omitempty"`
 	// States has the number of items at the checkpoint, and Waiting the open ones.
 	States  map[machine.State]int64 `json:"states"`
 	Waiting *int64                  `json:"waiting"`

@@ -6,9 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
+	"github.com/weir-relay/weir/internal/engine/count"
 )
 
 const (
@@ -28,9 +29,9 @@ func (db *Database) readTableLags(ctx context.Context, f *Flow) error {
 	if f.Runs() {
 		overlook = idleMoverSilence
 	}
-	tables, err := monitor.ReadTableLags(ctx, db, overlook, nil)
+	tables, err := outboxtable.ReadTableLags(ctx, db, overlook, nil)
 	for _, l := range f.Lanes {
-		feeds := func(t monitor.TableLag) bool { return slices.Contains(t.Lanes, l.Lane) }
+		feeds := func(t outboxtable.TableLag) bool { return slices.Contains(t.Lanes, l.Lane) }
 		if i := slices.IndexFunc(tables, feeds); i >= 0 {
 			l.InTable = &tables[i]
 		}
@@ -43,9 +44,9 @@ func (db *Database) readUsageLags(ctx context.Context, f *Flow) error {
 	if !f.HasEarlyMeters {
 		return nil
 	}
-	lags, err := monitor.ReadUsageLags(ctx, db, time.Time{})
+	lags, err := count.ReadUsageLags(ctx, db, time.Time{})
 	for _, l := range f.Lanes {
-		if i := slices.IndexFunc(lags, func(u monitor.UsageLag) bool { return u.Lane == l.Lane }); i >= 0 {
+		if i := slices.IndexFunc(lags, func(u count.UsageLag) bool { return u.Lane == l.Lane }); i >= 0 {
 			l.InUsage = &lags[i]
 		}
 	}
@@ -96,7 +97,7 @@ func (l *Lane) StalledInTable() bool {
 // TableNotes returns a note on each outbox table whose rows are held or stalled, since no list of items has those rows.
 // It returns none if the tables can't be read: the list is still right, and the status reports the error.
 func (db *Database) TableNotes(ctx context.Context) []string {
-	tables, err := monitor.ReadTableLags(ctx, db, idleMoverSilence, nil)
+	tables, err := outboxtable.ReadTableLags(ctx, db, idleMoverSilence, nil)
 	if err != nil {
 		return nil
 	}

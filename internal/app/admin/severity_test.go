@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
@@ -66,7 +67,7 @@ func TestWhomASituationCalls(t *testing.T) {
 		"one without items":    {"paused.lane ticket", func(s *situation) { s.outage(schedule.Unreachable, time.Hour); s.lane.Since = nil }},
 		"a refused key":        {"paused.lane page", func(s *situation) { s.outage(schedule.Unauthorized, time.Second) }},
 		"a backlog":            {"delayed.behind page", func(s *situation) { waits(s, 6*time.Minute) }},
-		"rows wait in a table": {"delayed.behind page", func(s *situation) { s.lane.InTable = &monitor.TableLag{Since: *s.ago(time.Hour), Seconds: 3600} }},
+		"rows wait in a table": {"delayed.behind page", func(s *situation) { s.lane.InTable = &outboxtable.TableLag{Since: *s.ago(time.Hour), Seconds: 3600} }},
 		"a blocked lane":       {"halted.lane page", func(s *situation) { s.lane.HaltedBy = 7; waits(s, time.Hour) }},
 
 		"a short pause":              {"", func(s *situation) { s.pause(4 * time.Minute) }},

@@ -47,7 +47,7 @@ func (s *situation) pause(d time.Duration) {
 }
 
 func (s *situation) usageWaits(d time.Duration) {
-	s.lane.InUsage = &monitor.UsageLag{Since: *s.ago(d), Seconds: d.Seconds()}
+	s.lane.InUsage = &count.UsageLag{Since: *s.ago(d), Seconds: d.Seconds()}
 }
 
 func (s *situation) queued(state machine.State) {

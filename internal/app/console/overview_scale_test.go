@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/machine"
 )
@@ -88,7 +89,7 @@ SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE rel
 		var errs [5]error
 		_, errs[0] = monitor.ReadBacklogs(ctx, tx, provider.Stripe, relays)
 		_, errs[1] = monitor.ReadSafety(ctx, tx, provider.Stripe)
-		_, errs[2] = monitor.ReadCounting(ctx, tx, provider.Stripe)
+		_, errs[2] = count.ReadCounting(ctx, tx, provider.Stripe)
 		_, errs[3] = report.ReadHour(ctx, tx, "t7", "tokens", hour)
 		_, errs[4] = report.ReadWindows(ctx, tx, report.Filter{TenantKey: "t7", From: hour, To: began}, 10)
 		p.ok(errors.Join(errs[:]...))

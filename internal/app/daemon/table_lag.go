@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
 	"github.com/weir-relay/weir/machine"
@@ -24,7 +23,7 @@ type tableLag struct {
 	subscribed *subscriptions
 
 	mu     sync.Mutex
-	tables []monitor.TableLag
+	tables []outboxtable.TableLag
 	readAt time.Time
 	unread unreadLag
 }
@@ -61,7 +60,7 @@ func (t *tableLag) byLane(ctx context.Context) map[string]time.Duration {
 	return lags
 }
 
-func (t *tableLag) read(ctx context.Context) ([]monitor.TableLag, error) {
+func (t *tableLag) read(ctx context.Context) ([]outboxtable.TableLag, error) {
 	emptiedAgo := map[string]float64{}
 	behind := false
 	for name, f := range t.subscribed.followers {
@@ -78,7 +77,7 @@ func (t *tableLag) read(ctx context.Context) ([]monitor.TableLag, error) {
 	if !behind {
 		return nil, nil
 	}
-	return monitor.ReadTableLags(ctx, t.db, caughtUpFor, emptiedAgo)
+	return outboxtable.ReadTableLags(ctx, t.db, caughtUpFor, emptiedAgo)
 }
 
 func (t *tableLag) scrape(m metric.Scrape) {

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/machine"
 )
@@ -18,7 +17,7 @@ type usageLag struct {
 	counter *count.Counter
 
 	mu     sync.Mutex
-	lanes  []monitor.UsageLag
+	lanes  []count.UsageLag
 	readAt time.Time
 	unread unreadLag
 }
@@ -31,7 +30,7 @@ func (u *usageLag) addTo(ctx context.Context, lags map[string]time.Duration) {
 	}
 	began := time.Now()
 	countedAt := u.counter.Status().CountedAt
-	lanes, err := monitor.ReadUsageLags(ctx, u.db, countedAt)
+	lanes, err := count.ReadUsageLags(ctx, u.db, countedAt)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.unread.note(cmp.Or(countedAt, began), err)

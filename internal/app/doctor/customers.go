@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // customers checks that the provider has some of a lane's recent customers: it accepts the usage of any id, such as one of
@@ -21,7 +21,7 @@ func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.Fi
 	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	recent, err := monitor.ReadRecentCustomers(ctx, d.db, lane, mode, d.Config.Account(lane).ID)
+	recent, err := payers.ReadRecentCustomers(ctx, d.db, lane, mode, d.Config.Account(lane).ID)
 	if err != nil { // a role that only sends items needn't read windows
 		d.add(check, Note, "", "those of lane %s weren't looked up: %s", lane, pgerr.Text(err))
 		return

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -71,7 +71,7 @@ func (d *Doctor) testMeters(ctx context.Context, lane string) {
 		return
 	}
 	check := "lane " + lane
-	meter, err := monitor.MeterInTestMode(ctx, d.db, names)
+	meter, err := count.MeterInTestMode(ctx, d.db, names)
 	if !d.failed(check, err) && meter != "" {
 		d.add(check, Fail, "run weir usage mode live, or use a test key",
 			"the key is live, but meter %s is billed in test mode, so its usage isn't sent", meter)

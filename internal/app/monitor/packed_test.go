@@ -19,6 +19,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/retention"
 	"github.com/weir-relay/weir/internal/engine/verify/failover"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -164,7 +165,7 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 	}
 
 	note("drifts")(ReadDrifts(ctx, pool, HourFilter{}, 100))
-	tenants, err := ReadTenants(ctx, pool, "", 100)
+	tenants, err := payers.ReadTenants(ctx, pool, "", 100)
 	note("tenants")(tenants, err)
 	safety, err := ReadSafety(ctx, pool, provider.Stripe)
 	note("safety")(nil, err)

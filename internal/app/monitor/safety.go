@@ -13,7 +13,6 @@ import (
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -48,21 +47,6 @@ type Safety struct {
 	// Problems are those of the relays' latest inspection, or nil if the next one is overdue.
 	Problems []problem.Case `json:"problems"`
 }
-
-// heldSQL reads the 20 meters and reasons that have waited longest.
-const heldSQL = `
-WITH asked (tenant) AS (SELECT '')
-SELECT json_agg(h ORDER BY since, meter)
-  FROM (SELECT u.*, ` + closing.AtSQL + ` AS closes
-          FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
-                       trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
-                       NULL::text AS lane, NULL::text AS customer,
-                       json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows)) AS shares,
-                       sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
-                  FROM (` + unbilled.HeldSQL + `) w
-                 GROUP BY 1, 2, 3
-                 ORDER BY since, meter
-                 LIMIT least(20, $1::integer)) u) h`
 
 // firstPackedSQL is the first acceptance of an unconfirmed item in the 200 packs that have waited longest.
 const firstPackedSQL = `(
@@ -146,7 +130,7 @@ SELECT (SELECT at FROM latest) AS audited,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
        (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,
        pg_relation_size('weir.followed_meters') + pg_relation_size('weir.waiting_usage') > 0 AS follows_tables,
-       (` + heldSQL + `) AS held`
+       (` + count.HeldSQL + `) AS held`
 
 // ReadSafety reads whether the money is safe. Repeats in messageLanes bill nothing.
 func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider, messageLanes ...string) (*Safety, error) {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/balance"
@@ -44,7 +43,7 @@ func (a *audited) finds(what, change string, total, lost int64, whole bool) bala
 	if err := a.auditor.Once(a.Context()); err != nil {
 		a.Fatal(err)
 	}
-	c, err := monitor.ReadCounting(a.Context(), a.auditor.DB, provider.Stripe)
+	c, err := count.ReadCounting(a.Context(), a.auditor.DB, provider.Stripe)
 	if err != nil {
 		a.Fatal(err)
 	}

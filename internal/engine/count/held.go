@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/closing"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -94,6 +95,22 @@ type HeldShare struct {
 	Amount string `json:"amount"` // "" if it isn't known
 	Rows   int64  `json:"rows"`
 }
+
+// HeldSQL reads the 20 meters and reasons that have waited longest, as HeldUsage in JSON. $1 may lower that
+// number, and $2 is as in closing.AtSQL.
+const HeldSQL = `
+WITH asked (tenant) AS (SELECT '')
+SELECT json_agg(h ORDER BY since, meter)
+  FROM (SELECT u.*, ` + closing.AtSQL + ` AS closes
+          FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
+                       trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
+                       NULL::text AS lane, NULL::text AS customer,
+                       json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows)) AS shares,
+                       sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
+                  FROM (` + unbilled.HeldSQL + `) w
+                 GROUP BY 1, 2, 3
+                 ORDER BY since, meter
+                 LIMIT least(20, $1::integer)) u) h`
 
 // Parts returns the usage by tenant.
 func (h HeldUsage) Parts() (parts []unbilled.Part) {

@@ -15,12 +15,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/explain"
-	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // customerPage answers why a customer is billed what it is billed.
@@ -31,8 +31,8 @@ type customerPage struct {
 	Day             time.Time // whose hours are shown; zero for none
 	Item            bool      // the name is also an item's id
 
-	List    []monitor.Tenant // without a name
-	More    string           // the tenant after which the list goes on; "" at its end
+	List    []payers.Tenant // without a name
+	More    string          // the tenant after which the list goes on; "" at its end
 	ListErr error
 
 	console *web.Site
@@ -95,7 +95,7 @@ func (p *customerPage) list(ctx context.Context) {
 	if p.console.Read == nil {
 		return
 	}
-	p.List, p.ListErr = monitor.ReadTenants(ctx, p.console.Read, p.Query.Get("after"), web.ListLength+1)
+	p.List, p.ListErr = payers.ReadTenants(ctx, p.console.Read, p.Query.Get("after"), web.ListLength+1)
 	if len(p.List) > web.ListLength {
 		p.List = p.List[:web.ListLength]
 		p.More = p.List[web.ListLength-1].Key

@@ -23,7 +23,7 @@ import (
 
 // usagePage answers whether all raw usage is counted and billed, and where the rest is.
 type usagePage struct {
-	monitor.Counting
+	count.Counting
 	report.Filter
 	Now        time.Time
 	Span, Path string
@@ -54,7 +54,7 @@ func (c *site) usage(r *http.Request) (*web.View, error) {
 		return (&web.View{Data: p}).Refuse(err)
 	}
 	p.Provider = c.Config.Provider("")
-	if p.Counting, err = monitor.ReadCounting(ctx, c.Read, c.Read.Settings.Billing("")); err != nil {
+	if p.Counting, err = count.ReadCounting(ctx, c.Read, c.Read.Settings.Billing("")); err != nil {
 		return nil, err
 	}
 	fleet, err := monitor.ReadFleet(ctx, c.Read)

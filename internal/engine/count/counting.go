@@ -1,4 +1,4 @@
-package monitor
+package count
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/asjson"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/balance"
 	"github.com/weir-relay/weir/machine"
 )
@@ -22,7 +21,7 @@ type Counting struct {
 	// Audit is from Audited. Both are nil if there was none in 26 hours.
 	Audit   *balance.Result
 	Audited *time.Time
-	Held    []count.HeldUsage
+	Held    []HeldUsage
 	// Open is the transaction that has been writing for longest, or nil. Since is nil if the role may not see it.
 	Open *struct {
 		PID   int
@@ -40,7 +39,7 @@ const countingSQL = `
 SELECT ARRAY(SELECT DISTINCT meter FROM weir.meters ORDER BY meter) AS meters, c.cut, c.cut_at AS cutat,
        (SELECT inserted_at FROM weir.usage WHERE xact >= pg_snapshot_xmax(c.snapshot) ORDER BY xact LIMIT 1) AS uncounted,
        a.result AS audit, a.at AS audited,
-       (` + heldSQL + `) AS held,
+       (` + HeldSQL + `) AS held,
        (SELECT json_build_object('pid', pid, 'since', xact_start)
           FROM pg_stat_activity
          WHERE datname = current_database() AND backend_xid IS NOT NULL
@@ -56,9 +55,11 @@ SELECT ARRAY(SELECT DISTINCT meter FROM weir.meters ORDER BY meter) AS meters, c
   LEFT JOIN weir.audits a ON a.kind = 'usage' AND a.at > now() - interval '26 hours'
  WHERE c.source = 'usage'`
 
+const mostHeld = 20
+
 // ReadCounting reads how the counting stands.
 func ReadCounting(ctx context.Context, db machine.DB, p provider.Provider) (Counting, error) {
-	return asjson.Row[Counting](ctx, db, "read the counting of usage", countingSQL, Most, p.InvoiceGrace.Seconds())
+	return asjson.Row[Counting](ctx, db, "read the counting of usage", countingSQL, mostHeld, p.InvoiceGrace.Seconds())
 }
 
 const testMeterSQL = `SELECT coalesce(min(meter), '') FROM weir.meters WHERE meter = ANY ($1) AND mode = 'test'`

@@ -1,4 +1,4 @@
-package monitor
+package outboxtable
 
 import (
 	"math"
@@ -8,7 +8,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -17,7 +16,7 @@ import (
 func TestTableLagBeginsWhenARowIsDue(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `CREATE TABLE public.events (id int PRIMARY KEY, payload jsonb, created_at timestamptz, send_at timestamptz)`)
-	var settings outboxtable.Settings
+	var settings Settings
 	const entry = `events: {table: public.events, pending: send_at <= now(), order_by: id, order_key: id, after_move: delete,
                             items: {hooks: {mode: test}}}`
 	if err := yaml.Unmarshal([]byte(entry), &settings); err != nil {
