@@ -15,24 +15,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// The problems of verification that falls behind.
-var (
-	Unmapped = verification.Declare(problem.Kind{Code: "unverified.unmapped", Severity: problem.Ticket,
-		Title: "Accepted items can't be confirmed",
-		Cause: "Their lane's mapping doesn't cover their version or feature."})
-	InvoicesBehind = verification.Declare(problem.Kind{Code: "unverified.invoices_behind", Severity: problem.Ticket,
-		Title: "Invoices aren't compared", Cause: "The comparison has been incomplete for a day."})
-	SumsBehind = verification.Declare(problem.Kind{Code: "unverified.sums_behind", Severity: problem.Ticket,
-		Title: "Hourly sums don't keep up",
-		Cause: "No invoices are compared, and the read allowance doesn't cover all hours."})
-	ConfirmationBehind = verification.Declare(problem.Kind{Code: "unverified.confirmation_behind", Severity: problem.Ticket,
-		Title: "Invoiced items aren't confirmed",
-		Cause: "Relays have left the items of finalized invoices for a day."})
-	LaneRenamed = problem.Topic{Check: "health"}.Declare(problem.Kind{Code: "unchecked.lane_name", Severity: problem.Ticket,
-		Title: "A lane seems to be renamed",
-		Cause: "A lane has the account of one that the settings lack, whose items nobody verifies."})
-)
-
 // Inspector looks for items that no sums can confirm, and for what other reporters do.
 type Inspector struct {
 	DB interface {
@@ -66,7 +48,7 @@ SELECT exporter, sum(cardinality(a.items)), min(a.oldest) > now() - interval '1 
 		p := cases.Add(Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
 			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
 		if recent {
-			*p = p.As(problem.Warning)
+			p.Set(problem.Warning)
 		}
 		return nil
 	})

@@ -34,6 +34,24 @@ var (
 		Title: "Stripe's error reports can't be read", Cause: "The key may not read events."})
 )
 
+// The problems of verification that falls behind.
+var (
+	Unmapped = verification.Declare(problem.Kind{Code: "unverified.unmapped", Severity: problem.Ticket,
+		Title: "Accepted items can't be confirmed",
+		Cause: "Their lane's mapping doesn't cover their version or feature."})
+	InvoicesBehind = verification.Declare(problem.Kind{Code: "unverified.invoices_behind", Severity: problem.Ticket,
+		Title: "Invoices aren't compared", Cause: "The comparison has been incomplete for a day."})
+	SumsBehind = verification.Declare(problem.Kind{Code: "unverified.sums_behind", Severity: problem.Ticket,
+		Title: "Hourly sums don't keep up",
+		Cause: "No invoices are compared, and the read allowance doesn't cover all hours."})
+	ConfirmationBehind = verification.Declare(problem.Kind{Code: "unverified.confirmation_behind", Severity: problem.Ticket,
+		Title: "Invoiced items aren't confirmed",
+		Cause: "Relays have left the items of finalized invoices for a day."})
+	LaneRenamed = problem.Topic{Check: "health"}.Declare(problem.Kind{Code: "unchecked.lane_name", Severity: problem.Ticket,
+		Title: "A lane seems to be renamed",
+		Cause: "A lane has the account of one that the settings lack, whose items nobody verifies."})
+)
+
 // Findings is what the comparisons of all lanes have left open.
 type Findings struct {
 	// Differ is how many hours differ from the provider's sums, and Oldest the first two.
