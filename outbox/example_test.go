@@ -38,7 +38,8 @@ func ExampleEnqueue() {
 	}
 	defer pool.Close()
 
-	receivedAt := time.Now()
+	// The request's own time, which is the same in a retry.
+	receivedAt := time.Date(2026, time.March, 1, 14, 0, 0, 0, time.UTC)
 	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { // it rolls back after an error
 		if _, err := tx.Exec(ctx, `INSERT INTO requests (id) VALUES ($1)`, "req_7"); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -98,7 +99,7 @@ func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 	insert := blocks(t, repository+usageWaysIn, "## An outbox row")[0].text
 	db := pgtest.Migrated(t)
 	db.Vet(t)
-	tx, err := db.Pool().Begin(t.Context()) // in one transaction now() stays the same
+	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,6 +120,11 @@ func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 			t.Fatalf("%s: %d items, %s, %v; want one that is pending", session, items, state, err)
 		}
 	}
+}
+
+// dated returns an example of the manual with the present time as that of its event.
+func dated(sql string) string {
+	return strings.ReplaceAll(sql, "2026-03-01T14:00:00Z", time.Now().UTC().Format(time.RFC3339))
 }
 
 const usageWaysIn = "/docs/guide/2-ways-in.md"

@@ -95,6 +95,7 @@ func newDeployment(t *testing.T, meters ...string) *deployment {
 		"relay-2.internal:9464", second,
 		"127.0.0.1:9090", "127.0.0.1:"+freePort(t),
 		"scrape_interval: 15s", "scrape_interval: 1s",
+		"'TIME'", time.Now().UTC().Format("'"+time.RFC3339+"'"),
 		"cus_Qa81", "cus_Q1", // the sandbox's only subscriber
 	)
 	saved(d.dir, "stripe-key", "sk_live_weir")
@@ -229,7 +230,7 @@ func goLive(t *testing.T, way wayIn) *deployment {
 		d.sql("app_owner", textOf(repository+"/examples/saas/schema.sql")+"GRANT ALL ON requests, requests_id_seq TO app")
 	case byOwnItems:
 		file = settings[0].text
-		event = firstEvent[0].text
+		event = firstEvent[0].text + firstEvent[0].text
 	}
 	d.follow(block{"yaml", file}, webhook[1])
 	d.follow(settings[1:]...)

@@ -54,7 +54,7 @@ func TestTracingPage(t *testing.T) {
 	const trace, producer = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	page, text := repository+"/docs/operate/tracing.md", map[string]string{}
 	for _, b := range blocks(t, page, "") {
-		text[b.language] = b.text
+		text[b.language] = dated(b.text)
 	}
 	address, said := collector(t)
 	c, db := onDatabase(t)

@@ -92,7 +92,7 @@ func TestEventsThatTakeTwoWaysAreInvoicedOnce(t *testing.T) {
 func TestMovingToAnotherWayAsWritten(t *testing.T) {
 	guide := repository + "/docs/guide/2-ways-in.md"
 	s := newMonthlyPayer(t, `CREATE TABLE accounts AS SELECT text 'acme' AS id, text 'cus_a' AS stripe_customer_id`, "usage: {}\n")
-	s.db.Exec(t, strings.Replace(blocks(t, guide, "## An outbox row")[0].text, "cus_Q1", "cus_a", 1))
+	s.db.Exec(t, strings.Replace(dated(blocks(t, guide, "## An outbox row")[0].text), "cus_Q1", "cus_a", 1))
 	s.run("run", "--once").wants(exitOK)
 	for _, step := range blocks(t, guide, "## Moving to another way") {
 		switch step.language {

@@ -33,10 +33,10 @@ const enqueueSQL = `SELECT weir.enqueue($1, $2, 'live', '1', $3)`
 
 // examples are the values in the manual's INSERT, and their replacements here.
 var examples = map[string]string{
-	`'acme'`:                               "$1",
-	`'request:[^']*'`:                      "$2",
-	`'(live|test)'`:                        "'live'",
-	`(?s)jsonb_build_object\(.*::bigint\)`: "$3",
+	`'acme'`:                      "$1",
+	`'request:[^']*'`:             "$2",
+	`'(live|test)'`:               "'live'",
+	`jsonb_build_object\([^)]*\)`: "$3",
 }
 
 var (

@@ -68,7 +68,7 @@ func TestOfficialSDK(t *testing.T) {
 	}
 }
 
-// The event of docs/billing/http.md is what the page says.
+// The event of docs/billing/http.md is what the page says, and counts once if it is posted twice.
 func TestDocumentedEvent(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/billing/http.md")
 	if err != nil {
@@ -79,12 +79,14 @@ func TestDocumentedEvent(t *testing.T) {
 	if !found {
 		t.Fatal("the page shows no event")
 	}
-	body = strings.Replace(body, "'$(date -u +%FT%TZ)'", "2026-03-01T14:03:07Z", 1)
 	db := pgtest.Migrated(t)
-	if status, said := post(t, serve(t, db.Pool()).URL, structuredType, body); status != 204 {
-		t.Errorf("got %d %s", status, said)
+	server := serve(t, db.Pool())
+	for range 2 {
+		if status, said := post(t, server.URL, structuredType, body); status != 204 {
+			t.Errorf("got %d %s", status, said)
+		}
 	}
-	if got, want := recorded(t, db), `acme tokens 1734 2026-03-01 14:03:07 {"model": "large"}`; got != want {
+	if got, want := recorded(t, db), `acme tokens 1734 {"model": "large"}`; got != want {
 		t.Errorf("want %s, got %s", want, got)
 	}
 }
