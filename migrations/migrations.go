@@ -75,6 +75,9 @@ func UpWith(ctx context.Context, url string, o Options) error {
 			if err := checkPublished(ctx, s, o); err != nil {
 				return err
 			}
+			if err := checkBackups(ctx, s, o); err != nil {
+				return err
+			}
 			if err := refuseDependents(ctx, s); err != nil {
 				return err
 			}
@@ -111,7 +114,10 @@ func seal(ctx context.Context, s session, known string) (err error) {
 	if _, err := s.db.ExecContext(ctx, `REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC`); err != nil {
 		return fmt.Errorf("revoke functions from PUBLIC: %w", err)
 	}
-	return undefault(ctx, s, known)
+	if err := undefault(ctx, s, known); err != nil {
+		return err
+	}
+	return keepBackups(ctx, s, known)
 }
 
 // Status returns all migrations, the oldest first. It writes nothing.

@@ -23,7 +23,9 @@ type Options struct {
 	// AllowPublished installs the schema even if a publication, such as one FOR ALL TABLES, would include
 	// its tables. An upgrade needs it only to add a table beside a publication that leaves all others out with EXCEPT.
 	AllowPublished bool
-	// Warning, if set, is called before an upgrade that may stop a subscriber of such a publication.
+	// AllowUnreadable installs the schema even if a role that can dump the database so far can't read weir's tables.
+	AllowUnreadable bool
+	// Warning, if set, is called before a migration after which such a publication's subscriber or such a dump may fail.
 	Warning func(text string)
 }
 

@@ -30,7 +30,7 @@ const (
             ELSE NOT EXISTS (SELECT FROM weir.outbox o WHERE o.identity = decode(g.hash, 'hex') OFFSET 0) END` + returning
 
 	findEarlier = `
-SELECT g.n, o.id, o.payload <> g.payload
+SELECT g.n, o.id, CASE WHEN o.payload <> g.payload THEN ` + differingKeys + ` END
   FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb)
  CROSS JOIN LATERAL (SELECT id, payload FROM weir.outbox WHERE identity = decode(g.hash, 'hex') LIMIT 1) o`
 )

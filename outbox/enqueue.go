@@ -66,9 +66,16 @@ RETURNING id, identity, current_setting('weir.twins', true) IS NOT DISTINCT FROM
 	// skipped returns the ids of the rows that the schema has taken back.
 	skipped = `SELECT unnest(current_setting($1::text)::bigint[])`
 
-	// find returns the existing items, also those of a transaction that has committed while insert waited for it.
+	// differingKeys names the keys in which the payload of g differs from that of the item o.
+	differingKeys = `(
+       SELECT coalesce(string_agg(key, ', ' ORDER BY key COLLATE "C"), '')
+         FROM (SELECT payload FROM weir.outbox WHERE id = o.id LIMIT 1) s, jsonb_object_keys(s.payload || g.payload) key
+        WHERE s.payload -> key IS DISTINCT FROM g.payload -> key)`
+
+	// find returns the existing items, also those of a transaction that has committed while insert waited for it. The
+	// last column is NULL for the same payload.
 	find = `
-SELECT g.n, o.id, o.differs
+SELECT g.n, o.id, CASE WHEN o.differs THEN ` + differingKeys + ` END
   FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb),
        weir.existing_item(decode(g.hash, 'hex'), g.payload) o`
 )
@@ -125,13 +132,13 @@ func write(lines []line, firsts map[string]int, queries statements, run anytx.Ru
 	found := func(scan anytx.Scan) error {
 		var n int
 		var id int64
-		var mismatch bool
-		if err := scan(&n, &id, &mismatch); err != nil {
+		var keys *string
+		if err := scan(&n, &id, &keys); err != nil {
 			return err
 		}
 		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, true}
-		if mismatch {
-			mismatched = append(mismatched, Mismatch{n, id, lines[n].SubjectRef, receipts[n].Identifier})
+		if keys != nil {
+			mismatched = append(mismatched, Mismatch{n, id, lines[n].SubjectRef, receipts[n].Identifier, *keys})
 		}
 		return nil
 	}

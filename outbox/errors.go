@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/base/payload"
 )
 
 // ErrPayloadMismatch is returned if an item exists with another payload. Test with errors.Is. The error itself is a
@@ -24,6 +26,8 @@ type Mismatch struct {
 	ID         int64 // weir.outbox.id of the existing item
 	SubjectRef string
 	Identifier string
+	// Keys names the payload's keys that differ, as in "timestamp, value". It is "" if weir has packed the item.
+	Keys string
 }
 
 // PayloadMismatchError lists the items of a call whose identity exists with another payload. The existing items stay;
@@ -34,20 +38,22 @@ type PayloadMismatchError struct {
 
 func (e *PayloadMismatchError) Error() string {
 	const shown = 3
-	var b strings.Builder
+	var items, keys []string
 	for i, m := range e.Items {
-		if i == shown {
-			fmt.Fprintf(&b, " and %d more", len(e.Items)-shown)
-			break
+		keys = append(keys, strings.Split(m.Keys, ", ")...)
+		if i >= shown {
+			continue
 		}
-		if i > 0 {
-			b.WriteString(",")
+		item := fmt.Sprintf("item %d (%s, id %d)", m.Index, m.SubjectRef, m.ID)
+		if m.Keys != "" {
+			item += fmt.Sprintf(" differs in %.200s", m.Keys)
 		}
-		fmt.Fprintf(&b, " item %d (%s, id %d)", m.Index, m.SubjectRef, m.ID)
+		items = append(items, item)
 	}
-	return "outbox: already there with another payload:" + b.String() +
-		": if its timestamp differs, send the event's own time instead of the clock's, and keep the subject_ref; " +
-		"any other change needs a subject_ref of its own: send the difference as a correction"
+	if len(e.Items) > shown {
+		items = append(items, fmt.Sprintf("and %d more", len(e.Items)-shown))
+	}
+	return "outbox: already there with another payload: " + strings.Join(items, "; ") + ". " + payload.RepeatAdvice(keys)
 }
 
 // Is makes errors.Is(err, ErrPayloadMismatch) true.

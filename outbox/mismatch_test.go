@@ -2,10 +2,13 @@ package outbox
 
 import (
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
@@ -30,7 +33,7 @@ func TestPayloadMismatch(t *testing.T) {
 			if !errors.As(err, &mismatch) || len(mismatch.Items) != 1 {
 				t.Fatalf("want one item in a *PayloadMismatchError, got %v", err)
 			}
-			if want := (Mismatch{1, first[0].ID, "usage:1", first[0].Identifier}); mismatch.Items[0] != want {
+			if want := (Mismatch{1, first[0].ID, "usage:1", first[0].Identifier, "value"}); mismatch.Items[0] != want {
 				t.Errorf("want %v, got %v", want, mismatch.Items[0])
 			}
 			if !strings.Contains(err.Error(), "item 1 (usage:1, id ") {
@@ -65,4 +68,33 @@ func mustMismatch(t *testing.T, tx pgx.Tx, items ...Item) *PayloadMismatchError 
 		t.Fatalf("want one mismatch, got %v", err)
 	}
 	return mismatch
+}
+
+// Go and SQL name the same keys and give the same advice, which never bills an event twice.
+func TestMismatchAdvice(t *testing.T) {
+	db := pgtest.Migrated(t)
+	if _, err := ways["pgx"](t, db, usage("usage:1")); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		changes      map[string]string
+		keys, advice string
+	}{
+		{map[string]string{"timestamp": "2026-03-01T12:00:01Z"}, "timestamp", "own time instead of now()"},
+		{map[string]string{"timestamp": "2026-03-01T12:00:01Z", "value": "13"}, "timestamp, value", "Keep the subject_ref"},
+		{map[string]string{"value": "13"}, "value", "enqueue only the difference"},
+		{map[string]string{"attempt": "2"}, "attempt", "A repeat must have the payload"},
+	} {
+		payload := paid("12.5")
+		maps.Copy(payload, tt.changes)
+		_, err := db.Pool().Exec(t.Context(), `SELECT weir.enqueue('t_1', 'usage:1', 'test', payload => $1)`, payload)
+		pg, ok := errors.AsType[*pgconn.PgError](err)
+		if !ok || !strings.HasSuffix(pg.Message, "differs in "+tt.keys) || !strings.Contains(pg.Hint, tt.advice) {
+			t.Fatalf("%s: SQL gives %#v", tt.keys, err)
+		}
+		_, err = ways["pgx"](t, db, with(func(it *Item) { it.Payload = payload }))
+		if err == nil || !strings.HasSuffix(err.Error(), "differs in "+tt.keys+". "+pg.Hint) {
+			t.Errorf("%s: Go gives %v", tt.keys, err)
+		}
+	}
 }

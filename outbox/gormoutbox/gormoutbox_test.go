@@ -119,3 +119,15 @@ func TestRecord(t *testing.T) {
 	}
 	is(t, db.Create(&Record{}).Error, ErrReadOnly)
 }
+
+func TestUsageOfAnyDateIsKept(t *testing.T) {
+	db := open(t, false)
+	for _, at := range []string{"2001-03-01T14:00:00Z", "2100-03-01T14:00:00Z"} {
+		payload := map[string]string{"customer": "cus_1", "meter": "tokens", "value": "1", "timestamp": at}
+		is(t, db.Transaction(func(tx *gorm.DB) error {
+			_, err := Enqueue(tx, outbox.Item{TenantKey: "t", SubjectRef: at[:4], Mode: "test", Payload: payload})
+			return err
+		}), nil)
+	}
+	holds(t, db, "2001 2100")
+}

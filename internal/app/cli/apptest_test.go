@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -96,4 +97,25 @@ func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
 	configure(t, c, "lanes: {m: {type: metronome, metronome: {mode: live, url: 'https://127.0.0.1:1'}}}\n")
 	c.run("test", "reset").wants(exitFailed, "lane m is live")
 	db.Exec(t, `SELECT 1 / count(*) FROM weir.usage`)
+}
+
+// A cleaner that goes table by table has emptied some before weir refuses. The hint's command repairs that.
+func TestResetAfterACleaner(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	configure(t, c, twoWaysMeter)
+	c.run("test", "reset").wants(exitOK)
+	for _, before := range []string{asOutboxRow + asRawUsage, asRawUsage} {
+		db.Exec(t, fmt.Sprintf(before, 5))
+		var tables []string
+		must(db.Pool().QueryRow(t.Context(), `SELECT array_agg(tablename::text ORDER BY tablename) FROM pg_tables WHERE schemaname = 'weir'`).Scan(&tables))
+		for _, table := range tables {
+			if _, err := db.Pool().Exec(t.Context(), `DELETE FROM weir.`+table); err != nil {
+				break
+			}
+		}
+		c.run("test", "reset").wants(exitOK)
+		db.Exec(t, fmt.Sprintf(asRawUsage, 1734))
+		c.run("test", "billed", "--json").wants(exitOK, `"1734"`)
+	}
 }

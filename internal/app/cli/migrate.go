@@ -28,7 +28,7 @@ func migrateCommand() *kit.Command {
 
 func migrateUpCommand() *kit.Command {
 	var lockTimeout time.Duration
-	var allowPublished bool
+	var allowPublished, allowUnreadable bool
 	c := &kit.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
@@ -60,6 +60,7 @@ others are migrated all the same: run it again.`,
 				Do: func(ctx context.Context, db *admin.Database) (*Upgrade, error) {
 					o := migrating(a, db.Settings.Label(), lockTimeout)
 					o.AllowPublished = allowPublished
+					o.AllowUnreadable = allowUnreadable
 					u, err := upgrade(ctx, db, o)
 					if err != nil || len(u.Lacks)+len(u.Unknown) > 0 {
 						return u, err
@@ -80,6 +81,7 @@ others are migrated all the same: run it again.`,
 	c.DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
 	c.BoolVar(&allowPublished, "allow-published", false,
 		"install although a publication would include weir's tables; its consumers accept new tables")
+	c.BoolVar(&allowUnreadable, "allow-unreadable", false, "install although pg_dump would then fail for a role that can dump the database")
 	return c
 }
 

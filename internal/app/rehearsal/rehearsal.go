@@ -108,7 +108,7 @@ func migrate(ctx context.Context, db *admin.Database) error {
 	if d, err := migrations.Compare(ctx, db); err == nil && len(d.Missing) == 0 {
 		return nil
 	}
-	return migrations.Up(ctx, db.Settings.Database.URL.Reveal())
+	return migrations.UpWith(ctx, db.Settings.Database.URL.Reveal(), migrations.Options{AllowUnreadable: true})
 }
 
 func transact(ctx context.Context, db migrations.Beginner, statements ...string) error {

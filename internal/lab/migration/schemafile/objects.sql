@@ -49,7 +49,9 @@ WITH t AS (
       JOIN pg_class i ON i.oid = indexrelid
      UNION ALL
     SELECT format('triggers/%s.%s.sql', relname, tgname), place, kind, relname || '.' || tgname, sql
-      FROM t
+      FROM (SELECT oid, relname FROM t
+             UNION ALL
+            SELECT oid, relname FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind = 'v') t
       JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal
      CROSS JOIN LATERAL (VALUES
            (0, 'trigger', pg_get_triggerdef(g.oid, true) || ';'),

@@ -34,7 +34,8 @@ BEGIN
     IF FOUND THEN
         RAISE EXCEPTION 'weir.%: this would leave half of item %', TG_TABLE_NAME, torn
             USING ERRCODE = 'restrict_violation',
-                  HINT = 'Use weir abandon to give items up, and weir gc to remove them.';
+                  HINT = 'To clean a test database, leave the schema weir out, and run weir test reset. '
+                         'Elsewhere, use weir abandon to give items up, and weir gc to remove them.';
     END IF;
     RETURN NULL;
 END

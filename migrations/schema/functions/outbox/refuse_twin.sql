@@ -1,4 +1,4 @@
--- Raises WE001: an item exists, and a row with its identity has another payload.
+-- Raises WE001: an item exists, and a row with its identity has another payload. Go's payload.RepeatAdvice has the same hints.
 CREATE OR REPLACE FUNCTION weir.refuse_twin(item bigint, subject_ref text, stored jsonb, given jsonb)
  RETURNS void
  LANGUAGE plpgsql
@@ -15,7 +15,11 @@ BEGIN
         USING ERRCODE = 'WE001',
               HINT = CASE WHEN 'timestamp' = ANY (keys)
                           THEN 'Send the event''s own time instead of now(), so that a repeat has the same payload. '
-                               'Keep the subject_ref: with a new one, the event is billed twice.'
-                          ELSE 'A changed payload needs a subject_ref of its own: send the difference as a correction.' END;
+                               'Keep the subject_ref: with a new one, the event is billed twice. Only another event gets another.'
+                          WHEN 'value' = ANY (keys)
+                          THEN 'The first value counts. To correct it, enqueue only the difference, with a subject_ref of '
+                               'its own that is the same in each retry.'
+                          ELSE 'A repeat must have the payload that its event first had. Only another event gets another '
+                               'subject_ref: with a new one, this one is sent twice.' END;
 END
 $function$;

@@ -16,6 +16,7 @@ DECLARE
     made    integer := 0;
     part    text;
     allowed boolean;
+    readers text;
 BEGIN
     SELECT max(p.hi::text::bigint) INTO lo FROM weir.usage_partitions p;
     -- By the ids since the newest partition that is ten minutes old.
@@ -35,6 +36,14 @@ BEGIN
     IF allowed IS NOT TRUE THEN
         RETURN CASE WHEN NOT allowed THEN 0 END;
     END IF;
+    -- pg_dump reads each partition by itself. A role that may read both the table and its default partition may read the new ones.
+    SELECT string_agg(DISTINCT grantee::regrole::text, ', ')
+      INTO readers
+      FROM pg_class, aclexplode(relacl)
+     WHERE oid = 'weir.usage_default'::regclass
+       AND privilege_type = 'SELECT'
+       AND grantee NOT IN (0, relowner)
+       AND has_table_privilege(grantee, 'weir.usage', 'SELECT');
     EXECUTE format('ALTER TABLE weir.usage_default ADD CONSTRAINT vacant CHECK (xact < %L OR xact >= %L)', lo, next + 25 * hourly);
     WHILE lo < next + 24 * hourly LOOP
         part := 'usage_' || lo;
@@ -42,6 +51,9 @@ BEGIN
         EXECUTE format('ALTER TABLE weir.usage ATTACH PARTITION weir.%I FOR VALUES FROM (%L) TO (%L)', part, lo, lo + hourly);
         EXECUTE format('ALTER TABLE weir.%I REPLICA IDENTITY FULL; %s', part, -- and revoke what default privileges have granted
                        (SELECT (weir.exposure(oid, defaults => true)).fix FROM pg_class WHERE oid = format('weir.%I', part)::regclass AND relacl IS NOT NULL));
+        IF readers IS NOT NULL THEN
+            EXECUTE format('GRANT SELECT ON weir.%I TO %s', part, readers);
+        END IF;
         INSERT INTO weir.usage_partitions (name, lo, hi) VALUES (part, lo::text::xid8, (lo + hourly)::text::xid8);
         lo := lo + hourly;
         made := made + 1;

@@ -1,0 +1,42 @@
+package payload
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/weir-relay/weir/internal/base/setting"
+)
+
+// RepeatAdvice says what to do about an item that exists with a payload which differs in the keys. Whoever obeys it bills
+// nothing twice. weir.refuse_twin() in the schema has the same hints.
+func RepeatAdvice(keys []string) string {
+	switch {
+	case slices.Contains(keys, "timestamp"):
+		return "Send the event's own time instead of now(), so that a repeat has the same payload. " +
+			"Keep the subject_ref: with a new one, the event is billed twice. Only another event gets another."
+	case slices.Contains(keys, "value"):
+		return "The first value counts. To correct it, enqueue only the difference, with a subject_ref of " +
+			"its own that is the same in each retry."
+	}
+	return "A repeat must have the payload that its event first had. Only another event gets another " +
+		"subject_ref: with a new one, this one is sent twice."
+}
+
+// Unsent returns the names of the fields that no billing provider gets, sorted.
+func (f Fields) Unsent() []string {
+	var names []string
+	for name := range f {
+		if !slices.Contains(known, name) && f.Get(name) != nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// MeansDimensions reports whether an unsent field is a slip for the dimensions: "dimensions.model", or a misspelling in a
+// payload that has none.
+func (f Fields) MeansDimensions(name string) bool {
+	object, _, dotted := strings.Cut(name, ".")
+	return (dotted || f.Get("dimensions") == nil) && setting.Nearest(object, []string{"dimensions"}) != ""
+}

@@ -1,0 +1,1 @@
+CREATE TRIGGER enqueue INSTEAD OF INSERT ON weir.new_items FOR EACH ROW EXECUTE FUNCTION weir.enqueue_row();

@@ -1,0 +1,1 @@
+CREATE TRIGGER record INSTEAD OF INSERT ON weir.new_usage FOR EACH ROW EXECUTE FUNCTION weir.record_row();
