@@ -3,12 +3,16 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/collect/bulk"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
@@ -204,12 +208,11 @@ func TestEnqueueTellsWhatCanNeverBeSent(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t)
 	for payload, want := range map[string]string{
-		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"%s"}`:                   "0 invalid",
-		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2026-03-01 12:00"}`:     "line 1: payload.timestamp names no time zone",
-		`{"customer":"cus_1","meter":"m","value":1,"timestamp":1772366400000}`:          "write whole seconds, not milliseconds",
-		`{"customer":"cus_1","meter":"m","value":0.30000000000000004,"timestamp":1}`:    "value has more than 15 digits or 12 decimals: 0.30000000000000004: round it",
-		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2020-01-01T00:00:00Z"}`: "more than 35 days old",
-		`{"custmer":"cus_1","meter":"m","value":1,"timestamp":1}`:                       "customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?",
+		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"%s"}`:                "0 invalid",
+		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2026-03-01 12:00"}`:  "line 1: payload.timestamp names no time zone",
+		`{"customer":"cus_1","meter":"m","value":1,"timestamp":1772366400000}`:       "write whole seconds, not milliseconds",
+		`{"customer":"cus_1","meter":"m","value":0.30000000000000004,"timestamp":1}`: "value has more than 15 digits or 12 decimals: 0.30000000000000004: round it",
+		`{"custmer":"cus_1","meter":"m","value":1,"timestamp":1}`:                    "customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?",
 	} {
 		c.stdin = `{"tenant_key":"t","subject_ref":"r","mode":"test","mapping_version":"1","payload":` +
 			strings.Replace(payload, "%s", time.Now().UTC().Format(time.RFC3339), 1) + `}`
@@ -271,4 +274,24 @@ func TestReplace(t *testing.T) {
 	token = tokenIn(c.run("replace", "--from", "-").wants(exitOK, "Would replace 1 item", `"2"`).stdout)
 	c.run("replace", "--from", "-", "--yes", "--token", token, "--reason", "counted anew").wants(exitOK, "replaced 1 item")
 	c.run("show", arg(held)).wants(exitOK, "replaced by item")
+}
+
+func TestColumnOfADimensionReachesStripe(t *testing.T) {
+	t.Parallel()
+	c, _ := onDatabase(t)
+	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
+	var bodies output
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = io.NopCloser(io.TeeReader(r.Body, &bodies))
+		stripe.Handler().ServeHTTP(w, r)
+	}))
+	defer front.Close()
+	c.env = override(c.env, []string{"WEIR_STRIPE_URL=" + front.URL})
+	c.stdin = "tenant_key,subject_ref,mode,payload.customer,payload.meter,payload.value,payload.timestamp,payload.dimensions.model,payload.note\n" +
+		"acme,r,test,cus_1,tokens,1734," + time.Now().UTC().Format(time.RFC3339) + ",large,by hand\n"
+	c.run("enqueue").wants(exitOK, `never sent to the billing provider: "note"`, "1 enqueued")
+	c.run("run", "--once").wants(exitOK, "accepted=1")
+	if !strings.Contains(bodies.String(), "payload[model]=large") {
+		t.Errorf("Stripe has got %s", &bodies)
+	}
 }

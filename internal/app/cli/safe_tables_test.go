@@ -19,9 +19,13 @@ import (
 
 // newMonthlyPayer has cus_a, whose monthly subscription to tokens began twelve days ago.
 func newMonthlyPayer(t *testing.T, tables, settings string) *subscribed {
+	return newPayerSince(t, 12, tables, settings)
+}
+
+func newPayerSince(t *testing.T, days int, tables, settings string) *subscribed {
 	t.Parallel()
 	c, db := onDatabase(t)
-	s := &subscribed{cli: c, db: db, zero: time.Now().AddDate(0, 0, -12).Truncate(time.Hour)}
+	s := &subscribed{cli: c, db: db, zero: time.Now().AddDate(0, 0, -days).Truncate(time.Hour)}
 	s.sandbox = sandbox.New(sandbox.Config{
 		Start:  s.zero,
 		Meters: []sandbox.Meter{{EventName: "tokens"}},

@@ -2,13 +2,12 @@ package load
 
 import (
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/engine/collect/bulk"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -24,12 +23,13 @@ written. If it can be read in two ways, nothing is enqueued, and the message nam
 
 The keys or columns are tenant_key, subject_kind, subject_ref, exporter, destination_account,
 mode, mapping_version, payload, order_key, source, traceparent and quarantine_reason. In CSV,
-a column such as payload.customer sets the key customer of the payload. Its value is always a
-string, so that numbers keep all their digits.
+a column such as payload.customer or payload.dimensions.model sets that key of the payload. Its
+value is always a string, so that numbers keep all their digits.
 
 The first seven keys identify an item. You can enqueue the same file again, after a crash or by
 mistake: items that already exist don't change. An invalid line is reported with its number, and
-the other lines are still enqueued. A payload that Stripe would always refuse is invalid too.
+the other lines are still enqueued. A payload that is malformed for Stripe is invalid too. Keys
+and dates that a billing provider won't get are named first.
 
 To send existing items somewhere else, you can also enqueue the output of weir list --json.`,
 		Example: `  weir enqueue usage.ndjson
@@ -60,7 +60,11 @@ type enqueueOptions struct {
 }
 
 func (o *enqueueOptions) run(ctx context.Context, a *kit.App) error {
-	target := &bulk.Enqueue{Defaults: o.defaults, Sendable: func(it outbox.Item) error { return admin.Sendable(it, time.Now()) }}
+	target := &bulk.Enqueue{
+		Defaults: o.defaults,
+		Bills:    billingLanes(a),
+		Notice:   func(text string) { a.Stderr.Say("%s", text) },
+	}
 	if !o.example {
 		return loadFile(ctx, a, o.loading, bulk.Items, target)
 	}
@@ -72,4 +76,16 @@ func (o *enqueueOptions) run(ctx context.Context, a *kit.App) error {
 		return err
 	}
 	return load(ctx, a, o.loading, "-", usage, bulk.Items, target)
+}
+
+// billingLanes returns whether a lane sends to a billing provider. A producer's host may lack the relays' settings, so a
+// lane that they don't have is known by its name.
+func billingLanes(a *kit.App) func(lane string) bool {
+	c, err := a.Load() // the connection reports an error
+	return func(lane string) bool {
+		if err == nil && c.Lanes[lane] != nil {
+			return c.Bills(lane)
+		}
+		return provider.Of(lane).Bills()
+	}
 }

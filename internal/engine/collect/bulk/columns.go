@@ -156,12 +156,15 @@ func (s schema) oneUnknown(name, what string) error {
 
 // clash returns an error if key can't stand beside the keys before it.
 func (s schema) clash(key string, before []cell) error {
+	if s.incomplete(key) {
+		return fmt.Errorf("has the incomplete path %s: write a key behind each dot", withDots(key))
+	}
 	for _, c := range before {
 		switch {
-		case c.name == key:
-			return fmt.Errorf("%s is there twice: keep one", key)
-		case c.name == s.object && strings.HasPrefix(key, s.object+"."), key == s.object && strings.HasPrefix(c.name, s.object+"."):
-			return fmt.Errorf("has both %s and %s: use one way to write the %[1]s", s.object, max(key, c.name))
+		case withDots(c.name) == withDots(key):
+			return fmt.Errorf("%s is there twice: keep one", withDots(key))
+		case s.holds(c.name, key), s.holds(key, c.name):
+			return fmt.Errorf("has both %s and %s: use one way to write the %[1]s", withDots(min(key, c.name)), withDots(max(key, c.name)))
 		}
 	}
 	return nil

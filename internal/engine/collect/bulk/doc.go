@@ -1,6 +1,6 @@
 // Package bulk reads items and events from files as other programs save them, and loads them in batches.
 //
-// A file is read twice. Open reads all of it and records nothing: it finds the one way in which the file can be read,
+// A file is read at least twice. Open reads all of it and records nothing: it finds the one way in which the file can be read,
 // or returns a Doubt that names the flag which settles it. Load then reads it in that way.
 //
 //	bytes ─unpack─► UTF-8 ─csvRows, jsonLines, jsonValues─► cells ─Kind, spelling─► Record ─Target─► database
@@ -33,6 +33,7 @@
 //     a source with such spaces, since the event may be recorded with them.
 //   - A second header with other columns makes the file ambiguous.
 //   - With --zone, a time that the clocks showed twice or never is refused.
+//   - The column payload.a.b sets the key b of the object a. A dimension's name keeps its dots, and so does a key inside JSON.
 //   - In a payload, weir rewrites numbers and times only if it has a customer, and a meter or feature.
 //
 // # Several meters from one row

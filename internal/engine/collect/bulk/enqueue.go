@@ -6,24 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
-	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/collect/bulk/resaved"
 	"github.com/weir-relay/weir/outbox"
 )
 
 // Enqueue is the Target that enqueues items. Each has its identity, so a file needs no comparing.
 type Enqueue struct {
-	Defaults outbox.Item             // for Complete
-	Sendable func(outbox.Item) error // returns why an item isn't valid, or must not be enqueued
+	Defaults outbox.Item            // for Complete
+	Bills    func(lane string) bool // reports whether a lane sends to a billing provider
+	Notice   func(text string)      // is told, before anything is loaded, what won't reach a provider as it is
 
 	fresh bool // the last batch had only new items, so the next one probably has too
 }
-
-func (*Enqueue) plan(context.Context, *File[outbox.Item], *connect.Pool, *Origin) error { return nil }
 
 func (*Enqueue) correct(context.Context, func(context.Context) (pgx.Tx, error), *Summary) error {
 	return nil
@@ -32,7 +32,7 @@ func (*Enqueue) correct(context.Context, func(context.Context) (pgx.Tx, error), 
 func (e *Enqueue) check(r *Record[outbox.Item]) error {
 	Complete(&r.Item, e.Defaults)
 	r.Item.MappingVersion = cmp.Or(r.Item.MappingVersion, "1") // put compares it, and copies it into the table
-	return e.Sendable(r.Item)
+	return r.Item.Validate()
 }
 
 func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.Item]) ([]outcome, error) {
@@ -77,11 +77,18 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 			if slices.Contains(same, n) {
 				continue
 			}
-			done[sent[m.Index]].refused = fmt.Sprintf("item %d already exists with another payload, and stays as it is: "+
-				"to bill a changed amount, enqueue the difference with a new subject_ref", m.ID)
+			done[sent[m.Index]].refused = mismatchText(m)
 		}
 	}
 	return done, nil
+}
+
+func mismatchText(m outbox.Mismatch) string {
+	text := fmt.Sprintf("item %d already exists with another payload, and stays as it is", m.ID)
+	if m.Keys != "" {
+		text += fmt.Sprintf(": it differs in %.200s", m.Keys)
+	}
+	return text + ". " + payload.RepeatAdvice(strings.Split(m.Keys, ", "))
 }
 
 // copied tries to enqueue items with COPY, which takes half the time of looking each one up. If any item exists or is

@@ -16,7 +16,7 @@ import (
 )
 
 // Items is the kind of input whose records are items for the outbox.
-var Items = Kind[outbox.Item]{schema{noun: "item", keys: keysOf[outbox.Item](), object: "payload",
+var Items = Kind[outbox.Item]{schema{noun: "item", keys: keysOf[outbox.Item](), object: "payload", nests: true,
 	inner: []string{"customer", "meter", "feature", "value", "timestamp", "period_start", "received_at"}, clean: unlisted}, buildItem}
 
 func buildItem(cells []cell, s *spelling) (it outbox.Item, first error) {
@@ -89,7 +89,14 @@ func join(cells []cell, s *spelling) (json.RawMessage, error) {
 	for _, c := range cells {
 		key, text := strings.TrimPrefix(c.name, "payload."), c.text
 		if c.form == literal {
-			fields[key] = json.RawMessage(text)
+			setPath(fields, key, json.RawMessage(text))
+			continue
+		}
+		if billed && key == "dimensions" && text != "" {
+			object, err := s.object(c)
+			if first = cmp.Or(first, err); object != nil {
+				fields[key] = object
+			}
 			continue
 		}
 		if billed && text != "" {
@@ -98,7 +105,7 @@ func join(cells []cell, s *spelling) (json.RawMessage, error) {
 			first = cmp.Or(first, err)
 		}
 		if text != "" && !slices.Contains(s.Null, text) {
-			fields[key] = text
+			setPath(fields, key, text)
 		}
 	}
 	if first != nil || len(fields) == 0 || !s.settled {

@@ -42,6 +42,12 @@ func (o *objects) row(line int, text []byte) row {
 var wrapped = regexp.MustCompile(`^\[\s*\{`)
 
 func (o *objects) add(name, value string, isString bool) error {
+	return o.addPath(name, value, isString)
+}
+
+// addPath adds a member. In its path, the dots within the keys of nested objects are ownDot.
+func (o *objects) addPath(path, value string, isString bool) error {
+	name := withDots(path)
 	if o.selector.reads(name) {
 		if err := o.keep(selected(name), value, isString); err != nil {
 			return err
@@ -53,7 +59,7 @@ func (o *objects) add(name, value string, isString bool) error {
 	case nested && opened, nested && !isString && !o.lenient && errors.Is(err, errUnknown): // so that the error names paths
 		var members strict.Members
 		return members.Each([]byte(strings.TrimSpace(value)), func(inner, value string, isString bool) error {
-			return o.add(name+"."+inner, value, isString)
+			return o.addPath(path+"."+strings.ReplaceAll(inner, ".", ownDot), value, isString)
 		})
 	case opened && !isString && value == "null":
 		return nil
@@ -68,6 +74,11 @@ func (o *objects) add(name, value string, isString bool) error {
 	}
 	if key == "" {
 		return err
+	}
+	if o.nests && path != name {
+		if inner, ok := strings.CutPrefix(key, o.object+"."); ok && strings.HasSuffix(name, inner) && o.given[fold(name)] == "" {
+			key = o.object + "." + path[len(path)-len(inner):]
+		}
 	}
 	return o.keep(key, value, isString)
 }

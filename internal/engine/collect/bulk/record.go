@@ -40,6 +40,7 @@ type schema struct {
 	keys   []string
 	object string   // a key whose own keys may be columns, as in payload.customer
 	inner  []string // keys of the object whose case is known
+	nests  bool     // a dot in a key of the object leads into a further object: see pathOf
 	lower  bool     // its other keys are in lower case, unless the Target knows better
 	advice string   // ends the error about several unknown columns
 
