@@ -154,11 +154,13 @@ func (h *habits) learn(l laterItem, kind string, at time.Time, traits ...trait) 
 type repeats struct {
 	habits map[account]*habits
 	latest map[trait]laterItem // has each trait of the rejected items
+	refs   map[string]bool     // likewise
 }
 
 func newRepeats(items []rejectedUsage) *repeats {
-	x := &repeats{habits: map[account]*habits{}, latest: map[trait]laterItem{}}
+	x := &repeats{habits: map[account]*habits{}, latest: map[trait]laterItem{}, refs: map[string]bool{}}
 	for _, it := range items {
+		x.refs[it.ref] = true
 		of := accountOf(it.target)
 		if x.habits[of] == nil {
 			x.habits[of] = &habits{seen: map[trait]bool{}, shared: map[sign]int{}, kinds: map[string][]laterItem{}}
@@ -183,7 +185,9 @@ func (x *repeats) add(r *machine.Record, database string, onlySubject bool) {
 	l := laterItem{name: (&ledger.Entry{Item: machine.Item{ID: r.ID}, Database: database}).Name(), enqueued: r.InsertedAt}
 	var traits []trait
 	for _, part := range wordRuns(r.SubjectRef) {
-		traits = append(traits, subjectTraits(part, r.TenantKey, u)...)
+		if x.refs[part] {
+			traits = append(traits, subjectTraits(part, r.TenantKey, u)...)
+		}
 	}
 	if h := x.habits[accountOf(u)]; h != nil && !onlySubject {
 		event, second, value := eventTraits(u)

@@ -89,7 +89,7 @@ func TestOnlyACarryThatWorksIsOffered(t *testing.T) {
 	t.Run("cancelled", func(t *testing.T) {
 		s, sub := withAWaitingItem(t)
 		s.cancel(longAgo, sub)
-		s.run("invoices").wants(exitFindings, "-400")
+		s.run("invoices").wants(exitFindings, "400 too little")
 		s.run("requeue", "2").wants(exitOK, headline, "no later invoice that could bill it").omits("carry")
 	})
 	t.Run("written off", func(t *testing.T) {

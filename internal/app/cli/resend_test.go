@@ -253,3 +253,36 @@ SELECT max(id) FROM added`, fmt.Sprint("_", i), b.hour.Unix()+1, delay).Scan(&la
 		}
 	}
 }
+
+// The stream has dropped the first 100 events of a customer who makes 25 a second. Only what is enqueued again counts.
+func TestBusyCustomerRaisesNoFalseAlarm(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	use := func(first, last int, delay string) {
+		b.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, inserted_at, payload)
+SELECT 't', gen_random_uuid(), 'test', '1', now() + $4::interval,
+       jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', 1 + abs(hashtext(n::text)) % 2000, 'timestamp', $3::bigint + n / 25)
+  FROM generate_series($1::int, $2::int) n`, first, last, b.hour.Unix(), delay)
+	}
+	risky := func(want int) {
+		t.Helper()
+		var preview struct {
+			Ready int
+			Risky int `json:"may_bill_twice"`
+		}
+		b.run("replace", "--state", "rejected", "--json").json(&preview)
+		if preview.Ready != 100 || preview.Risky != want {
+			t.Errorf("got %+v, want %d risky", preview, want)
+		}
+	}
+	use(11, 110, "0")
+	for id := range int64(100) {
+		b.reject(id + 1)
+	}
+	use(111, 25_000, "0")
+	risky(0)
+	use(21, 23, "1 hour")
+	risky(3)
+}

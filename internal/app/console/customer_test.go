@@ -74,7 +74,7 @@ func TestCustomersPageLeadsFromTheInvoiceToTheRows(t *testing.T) {
 	s.get("/customer").is(http.StatusOK).has("Find out why")
 	for _, name := range []string{"in_1PqX", "cus_Qa81", "acme-labs"} {
 		first := s.reader().get("/search?q="+name).is(http.StatusOK).
-			has("differs from what was used", "The invoice has 15, exactly what was used.", "Quarantined", "-90", "Late", "-310", "310 was carried over", "model=embed", "not the day's own peak")
+			has("differs from what was used", "The invoice has 15, exactly what was used.", "Quarantined", "90 less", "Late", "310 less", "310 was carried over", "model=embed", "not the day's own peak")
 		_, main, _ := strings.Cut(first.HTML, "<main")
 		main, _, _ = strings.Cut(main, "</main>")
 		for _, word := range []string{"window", "revision", "lane", " cut"} {

@@ -32,6 +32,7 @@ var owners = []struct {
 	{"internal/engine/verify/reconcile", "", "it compares items with the provider's records"},
 	{"internal/engine/verify/invoice", "", "it compares items with the provider's invoices, keeps the results, and enqueues the usage that it carries forward"},
 	{"internal/core/closing", "", "it only reads when invoices close"},
+	{"internal/engine/verify/prospect", "", "it only reads whether an invoice awaits some usage"},
 	{"internal/engine/verify/failover", "", "it only reads what a failover may have done"},
 	{"internal/engine/retention", "", "it only reads how fast the tables grow"},
 	{"internal/providers", "deliveries", "it only reads which cancellations Stripe refuses"},
