@@ -27,7 +27,7 @@ func TestNoWriteOffForAFault(t *testing.T) {
 		{"item_locked by process 7", nil, false},
 	} {
 		held := count.HeldUsage{Reason: c.reason}
-		fix := differences(&monitor.Safety{Held: []count.HeldUsage{held}, Problems: c.problems}, "Stripe")[0].Fix
+		fix := heldUsage(&monitor.Safety{Held: []count.HeldUsage{held}, Problems: c.problems})[0].Fix
 		if strings.Contains(fix, "write-off") != c.offered {
 			t.Errorf("%+v: %s", c, fix)
 		}

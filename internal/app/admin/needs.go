@@ -20,7 +20,7 @@ import (
 func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []problem.Case) []problem.Case {
 	all := append([]problem.Case{}, slices.Concat(
 		noRelay(f), unserved(f), losses(f, s), invoices, troubles(f), announced(f), operatorPauses(f), standstills(f),
-		decisions(f, s, queue), s.Cases(f.Provider(), monitor.Most, f.Now), differences(s, f.Provider()), s.Problems,
+		decisions(f, s, queue), s.Cases(f.Provider(), monitor.Most, f.Now), heldUsage(s), s.Problems,
 		reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	all = slices.DeleteFunc(all, f.followsFromPause)
 	all = append(all, waitsBeforeItems(f, all)...)

@@ -111,9 +111,9 @@ func (g Group) exemplify(p problem.Case, items int64) problem.Case {
 	return p
 }
 
-// differences returns the hours that differ, and the usage that is held.
-func differences(s *monitor.Safety, provider string) (all []problem.Case) {
-	return append(all, count.HeldCases(s.Held, s.Problems, payers.ViewFix(s.Problems))...)
+// heldUsage returns the problems of the usage that is held.
+func heldUsage(s *monitor.Safety) []problem.Case {
+	return count.HeldCases(s.Held, s.Problems, payers.ViewFix(s.Problems))
 }
 
 // unverifiable returns the lanes whose comparison with the provider's sums fails.

@@ -35,7 +35,7 @@ func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 			s.Held = append(s.Held, h)
 		}
 	}
-	found := differences(s, "Stripe")
+	found := heldUsage(s)
 	if got := codesOfNeeds(found); !slices.Equal(got, []string{"held.no_customer", "held.unknown_meter"}) {
 		t.Fatalf("the problems are %v", got)
 	}
