@@ -25,7 +25,7 @@ func TestInvoiceSeeds(t *testing.T) {
 	})
 }
 
-// A seed for each provider has a busy hour too: floats, rows that are dated ahead, changes after a flush, and packing.
+// A seed for each provider has a busy hour too: floats, rows that are dated ahead, changes after a flush, and packing under kills.
 func TestInvoiceSeedsWithABusyHour(t *testing.T) {
 	pgtest.Long(t)
 	program := build(t)
@@ -35,7 +35,7 @@ func TestInvoiceSeedsWithABusyHour(t *testing.T) {
 			result, err := simulate(t, invoices.Options{Program: program, Provider: provider}).Run(t.Context(), seed)
 			if t.Logf("seed %d: %v", seed, result); err != nil {
 				t.Error(err)
-			} else if result.Strict == 0 || result.Packed == 0 {
+			} else if result.Strict == 0 || result.Packed == 0 || result.PackerKills == 0 {
 				t.Errorf("seed %d proves little", seed)
 			}
 		})

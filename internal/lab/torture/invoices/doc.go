@@ -43,7 +43,7 @@
 //
 //   - Such a line lacks at most its last minute, and no flush outlasts a healthy run.
 //   - No sum is dated after it was made. The last digits of a float get no item of their own before a flush or their window's end.
-//   - A seed of several days has packed items.
+//   - A seed of several days has packed items, although up to four relays are killed as they pack.
 //
 // weir's report isn't checked for an invoice item without a price, nor for a line that shows a longer period than its
 // price had: neither tells which usage it bills. Trials are free, and aren't judged. A line is blurred if weir had to

@@ -30,6 +30,7 @@ func (w *world) judge(ctx context.Context) (result Result, err error) {
 	result.Calls = len(said.late) + waiting
 	var unpacked error
 	result.Packed, unpacked = stage.CountPacked(ctx, w.db)
+	result.PackerKills = w.packerKills
 	result.Totals = w.totals
 	wrong := slices.Concat(w.wrong, w.judgeThresholds(&result), []error{unpacked})
 	balances := map[[2]string]quantity{} // by customer and meter
@@ -231,13 +232,14 @@ type Result struct {
 	Overcharged int // cents that customers pay too much for a meter, before any refund
 	Calls       int // differences and items that have needed a person
 	Packed      int // items
+	PackerKills int // of relays, as they packed
 }
 
 func (r Result) String() string {
 	return fmt.Sprintf("%d lines, %d with usage that had to be equal, %d blurred, %d differ, %d carried, %d regenerated, %d shared with the old job, %d time-weighted, %d explained; %d crossings, %d totals so far; "+
-		"%d lines after a flush, %d cents overcharged, %d calls for a person; %d items packed",
+		"%d lines after a flush, %d cents overcharged, %d calls for a person; %d items packed, with %d kills",
 		r.Lines, r.Strict, r.Blurred, r.Differ, r.Carried, r.Regenerated, r.Shared, r.Weighted, r.Explained, r.Crossings, r.Totals,
-		r.Hasty, r.Overcharged, r.Calls, r.Packed)
+		r.Hasty, r.Overcharged, r.Calls, r.Packed, r.PackerKills)
 }
 
 // billedTwice returns what was carried from the invoice that a line's has replaced, and is neither taken back nor listed. Relays

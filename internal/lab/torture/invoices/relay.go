@@ -2,6 +2,7 @@ package invoices
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -55,6 +56,12 @@ func (w *world) once(ctx context.Context, r run) error {
 	}
 	ctx, ended := context.WithTimeout(ctx, stage.Lasts(spread))
 	defer ended()
+	hunts := r.fault == healthy && !w.arena.options.Plain && w.packerKills < len(packerSteps)
+	if hunts {
+		if err := w.exec(ctx, lockPackerSQL); err != nil {
+			return err
+		}
+	}
 	w.gate.mu.Lock()
 	relay, err := process.Start(process.Options{
 		Program: w.arena.options.Program, Config: config, Home: w.arena.Folder, Log: &w.journal, Args: []string{"--once"}, Env: []string{noCollector},
@@ -70,6 +77,12 @@ func (w *world) once(ctx context.Context, r run) error {
 			return err
 		}
 	}
+	killed := false
+	if hunts {
+		if killed, err = w.killAsItPacks(ctx, relay); err != nil {
+			return err
+		}
+	}
 	err = relay.Wait()
 	w.gate.mu.Lock()
 	w.gate.run = run{}
@@ -77,7 +90,7 @@ func (w *world) once(ctx context.Context, r run) error {
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("weir run --once hasn't ended within %v of the simulation's time", spread)
-	case r.fault == healthy && err != nil:
+	case r.fault == healthy && !killed && err != nil:
 		return fmt.Errorf("weir run --once: %w", err)
 	}
 	// A killed relay's statement may still run, and would see the clock jump.
@@ -96,4 +109,42 @@ SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.seen'::regclass AND m
 		err = w.db.QueryRow(ctx, countsSQL).Scan(&counts)
 		return counts || relay.Ended() != nil, err
 	})
+}
+
+// Each of the packer's writing statements begins by taking this lock.
+const (
+	lockPackerSQL   = `SELECT pg_advisory_lock(hashtextextended('weir.packs', 0))`
+	unlockPackerSQL = `SELECT pg_advisory_unlock(hashtextextended('weir.packs', 0))`
+	packerWaitsSQL  = `SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))`
+)
+
+// packerSteps are how many of those statements pass before each of a seed's kills. They plan, sort identities, pack, and
+// sort again. The server finishes the one whose relay is killed.
+var packerSteps = []int{2, 0, 1, 3}
+
+// killAsItPacks kills a relay in a statement of its packer, unless it ends first. Packing is a run's last work, so the run
+// stays healthy. The caller has taken the packer's lock, and this releases it.
+func (w *world) killAsItPacks(ctx context.Context, relay *process.Relay) (killed bool, err error) {
+	for passed := 0; ; passed++ {
+		var waits bool
+		err := wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
+			err := w.db.QueryRow(ctx, packerWaitsSQL).Scan(&waits)
+			return waits || relay.Ended() != nil, err
+		})
+		if err != nil {
+			return false, err
+		}
+		if !waits {
+			return false, w.exec(ctx, unlockPackerSQL)
+		}
+		if passed == packerSteps[w.packerKills] {
+			err := relay.Kill()
+			w.note("killed after %d of the packer's statements", passed) // the relay has ceased to write the journal
+			w.packerKills++
+			return true, errors.Join(err, w.exec(ctx, unlockPackerSQL))
+		}
+		if err := w.exec(ctx, unlockPackerSQL+";"+lockPackerSQL); err != nil { // it queues behind the relay's statement
+			return false, err
+		}
+	}
 }

@@ -36,6 +36,8 @@ type world struct {
 	bills    map[string][]bill // by invoice, from weir explain
 	flushed  []string          // tenants, since the last healthy run
 	wrong    []error           // found on the way
+
+	packerKills int
 }
 
 func (w *world) note(format string, args ...any) {

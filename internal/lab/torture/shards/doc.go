@@ -19,6 +19,7 @@
 //   - 30 seconds after the new primary is up, all usage is counted, all that is due is sent, and relays stream again.
 //   - Relays confirm every item and compare every line by themselves. Unless commits were lost, no hour has ever differed.
 //   - weir invoices, weir reconcile and weir doctor find no difference. With a database down, they name it and compare nothing.
+//   - Five days later, each database packs its items, and weir reconcile still finds no difference.
 //
 // # What is left out
 //

@@ -29,6 +29,8 @@ func (c compared) count() map[string]int {
 	return n
 }
 
+func (c compared) allAgree() bool { return c.count()["agrees"] > 0 && len(c.count()) == 1 }
+
 func (c compared) String() string { return fmt.Sprint(c.count()) }
 
 // comparisons returns the commands that compare the invoices of both periods, and the hours of a sum that comes from all databases.
@@ -80,7 +82,7 @@ HAVING count(*) FILTER (WHERE status = 'equal') < $1`
 	}{
 		{[]string{"invoices", "late"}, &late, func() bool { return len(late.Lines) == 0 }},
 		{drifts, &listed, func() bool { return len(listed.Drifts) == 0 }},
-		{sums, &hours, func() bool { return hours.count()["agrees"] > 0 && len(hours.count()) == 1 }},
+		{sums, &hours, func() bool { return hours.allAgree() }},
 		{invoices, &lines, func() bool { return lines.count()["equal"] == w.lines() && len(lines.count()) == 1 }}, // LAST: it stores its results
 	} {
 		a, err := w.ask(ctx, stage.RelayRole, c.result, c.args...)
@@ -98,6 +100,7 @@ HAVING count(*) FILTER (WHERE status = 'equal') < $1`
 func (w *world) judgeBlindReports(ctx context.Context) error {
 	down := w.databases[w.outage.database].label
 	w.doors[w.outage.database].Cut()
+	defer w.doors[w.outage.database].Mend()
 	failed, err := w.failures(ctx, "doctor", "--offline")
 	wrong := []error{err}
 	if len(failed) == 0 || slices.ContainsFunc(failed, func(f string) bool { return !strings.HasPrefix(f, down+":") }) {
@@ -115,6 +118,35 @@ func (w *world) judgeBlindReports(ctx context.Context) error {
 		}
 	}
 	return errors.Join(wrong...)
+}
+
+const unpackedSQL = `
+SELECT format('none of %s old items is packed', count(*))
+  FROM weir.deliveries
+ WHERE accepted_at < now() - interval '4 days' AND NOT EXISTS (SELECT FROM weir.packs)
+HAVING count(*) > 0`
+
+// judgePacks lets days pass, since a seed's periods are too short for packing. Each database must then pack, and the
+// packed items must still add up to the provider's sums.
+func (w *world) judgePacks(ctx context.Context) error {
+	if err := w.jump(ctx, w.arena.clock.Now().Add(5*24*time.Hour)); err != nil {
+		return err
+	}
+	for group := range w.groups {
+		if err := w.startRelay(2 * group); err != nil {
+			return err
+		}
+	}
+	if err := w.everywhere(ctx, after("five days"), func(i int) error { return w.lacks(ctx, i, unpackedSQL) }); err != nil {
+		return err
+	}
+	var hours compared
+	_, sums := w.comparisons()
+	a, err := w.ask(ctx, stage.RelayRole, &hours, sums...)
+	if err == nil && (a.code != 0 || !hours.allAgree()) {
+		return fmt.Errorf("%s after packing: %v ends with %d: %v", wrongReport, a.args, a.code, hours)
+	}
+	return err
 }
 
 // failures returns the checks of weir doctor that fail, each after its database. It leaves out the one that has to: the

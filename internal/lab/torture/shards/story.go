@@ -37,7 +37,7 @@ func (w *world) play(ctx context.Context) error {
 	for act := range acts {
 		steps = append(steps, func(ctx context.Context) error { return w.act(ctx, act) })
 	}
-	for _, step := range append(steps, w.countBusiestHour, w.endPeriods, w.judgeBills, w.judgeLogs, w.judgeReports, w.judgeBlindReports) {
+	for _, step := range append(steps, w.countBusiestHour, w.endPeriods, w.judgeBills, w.judgeLogs, w.judgeReports, w.judgeBlindReports, w.judgePacks) {
 		if err := step(ctx); err != nil {
 			return errors.Join(w.uncorrected, err)
 		}
