@@ -149,13 +149,14 @@ func (w *world) judgePacks(ctx context.Context) error {
 	return err
 }
 
-// failures returns the checks of weir doctor that fail, each after its database. It leaves out the one that has to: the
-// databases' clock isn't the machine's.
+// failures returns the checks of weir doctor that fail, each after its database. It leaves out those that have to: the
+// databases' clock isn't the machine's, and the producers have stopped a day ago.
 func (w *world) failures(ctx context.Context, args ...string) (failed []string, err error) {
 	var findings []struct{ Database, Level, What string }
 	_, err = w.ask(ctx, stage.RelayRole, &findings, args...)
 	for _, f := range findings {
-		if f.Level == "fail" && !(strings.HasPrefix(f.What, "the database's clock is") && strings.Contains(f.What, "this machine's")) {
+		clock := strings.HasPrefix(f.What, "the database's clock is") && strings.Contains(f.What, "this machine's")
+		if f.Level == "fail" && !clock && !strings.Contains(f.What, "has fallen silent") {
 			failed = append(failed, f.Database+": "+f.What)
 		}
 	}
