@@ -11,9 +11,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/inserted"
 	"github.com/weir-relay/weir/internal/base/routine"
+	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/handover"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
 	"github.com/weir-relay/weir/relay"
@@ -168,6 +170,18 @@ func (s *subscriptions) look(ctx context.Context) error {
 	}
 	s.status.Store(&now)
 	return job.Reported(err)
+}
+
+// problems returns the followers that fail, and of which an inspection finds nothing: the database lacks their
+// subscription, or doesn't let the relay read it.
+func (s *subscriptions) problems() (all []problem.Case) {
+	for name, f := range sorted.Map(s.followers) {
+		if _, known := (*s.status.Load())[name]; !known && f.Failing.Load() {
+			all = append(all, subscription.Failing.New("the relay's log says why, and `weir doctor` what to do",
+				"the rows of subscription %s don't become items", name))
+		}
+	}
+	return all
 }
 
 func (s *subscriptions) scrape(m metric.Scrape) {

@@ -46,6 +46,9 @@ INSERT INTO public.t VALUES (1)`)
 	if want := (map[string]float64{"failing good": 0, "failing lost": 1, "failing unknown": 1, "held_rows good": 1, "held_rows lost": 0}); err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v", got, err)
 	}
+	if own := s.problems(); len(own) != 1 || !own[0].Pages() || !strings.Contains(own[0].Text, "unknown") {
+		t.Errorf("want a page for the subscription that no inspection can find, got %v", own)
+	}
 	for _, name := range []string{"good", "lost", "unknown"} {
 		if strings.Count(said.String(), "subscription="+name) != 1 {
 			t.Errorf("want one line about %s:\n%s", name, &said)

@@ -102,7 +102,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	old := w.remover()
 	invoices := w.invoiceKeepers(reconcilers)
 	recorder.Problems = func() []problem.Case {
-		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), runner.Problems())
+		return slices.Concat(accounts.problems(), s.with.brokers.problems(), old.problems(), subscribed.problems(), runner.Problems())
 	}
 	w.state.run = func(ctx context.Context) error {
 		err := w.pass(ctx, w.checkSchema, w.doubtMeters, s.refuseOtherRoute, noteLanes)
