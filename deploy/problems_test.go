@@ -6,43 +6,41 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
-
-	"github.com/weir-relay/weir/internal/lab/runbook"
 )
 
-func codes(t *testing.T) []string {
+// listed finds the codes in the reference of problems, which a test keeps current.
+var listed = regexp.MustCompile(`(?m)^\| <a id="([^"]+)">`)
+
+func codes(t *testing.T) (all []string) {
 	t.Helper()
-	all, err := runbook.Codes("..")
-	if err != nil || !slices.Contains(all, "tables.") || !slices.Contains(all, "job.overdue") {
-		t.Fatalf("found the codes %v: %v", all, err)
+	for _, found := range listed.FindAllSubmatch(read(t, "../docs/reference/problems.md"), -1) {
+		all = append(all, string(found[1]))
+	}
+	if len(all) < 100 {
+		t.Fatalf("found only the codes %v", all)
 	}
 	return all
 }
 
-// exemption is a line of WeirProblem that leaves codes to other alerts, while one of those is active.
-var exemption = regexp.MustCompile(`^unless \(weir:problems\{code=~"[^"]+"\} and on \(database\) weir:alerts\{alertname=~"[\w|]+"\}\)\n$`)
+// selected finds what a rule compares codes with: one code, or patterns.
+var selected = regexp.MustCompile(`code[!=]~?=?"([^"]+)"`)
 
-// WeirProblem takes every failing problem, and leaves none out by its code alone. The runbook lists each code.
-func TestEveryFailingCodeHasAnAlertAndSteps(t *testing.T) {
-	takesAll := func(r rule) bool {
-		return r.Record == "weir:problems" && strings.Contains(r.Expr, ` weir_problems{level="fail"}`+"\n")
+// alternative finds each pattern of such a list.
+var alternative = regexp.MustCompile(`(?:[^|(]|\([^)]*\))+`)
+
+// A misspelt code would let one cause page twice.
+func TestRulesNameCodes(t *testing.T) {
+	known := codes(t)
+	selections := selected.FindAllSubmatch(read(t, "prometheus/alerts.yml"), -1)
+	if len(selections) < 5 {
+		t.Fatalf("found few codes in the rules: %q", selections)
 	}
-	expr := rules(t)["WeirProblem"].Expr
-	if !slices.ContainsFunc(allRules(t), takesAll) || !strings.HasPrefix(expr, "weir:problems\n") {
-		t.Error("WeirProblem must begin with all failing problems")
-	}
-	for line := range strings.Lines(expr) {
-		if strings.Contains(line, "{code") && !exemption.MatchString(line) {
-			t.Errorf("WeirProblem leaves out codes that no other alert may report: %s", line)
-		}
-	}
-	list := string(read(t, "../docs/runbook.md"))
-	for _, code := range codes(t) {
-		kind, _, _ := strings.Cut(code, ".")
-		if !strings.Contains(list, "`"+code+"`") && !strings.Contains(list, "`"+kind+".*`") {
-			t.Errorf("docs/runbook.md has no steps for %s: see internal/lab/runbook", code)
+	for _, found := range selections {
+		for _, pattern := range alternative.FindAllString(string(found[1]), -1) {
+			if !slices.ContainsFunc(known, regexp.MustCompile("^"+pattern+"$").MatchString) {
+				t.Errorf("alerts.yml: no problem has the code %s", pattern)
+			}
 		}
 	}
 }
@@ -60,16 +58,7 @@ func TestRulesNameRules(t *testing.T) {
 	}
 }
 
-func TestNothingSilencesUncertainItemsOrTheDisk(t *testing.T) {
-	all := rules(t)
-	for _, name := range []string{"WeirUncertain", "WeirSlotRetainsLog", "WeirSlotForgotten", "WeirSlotAtRisk", "WeirCheckpointStuck"} {
-		if expr := all[name].Expr; expr == "" || strings.Contains(expr, "unless") {
-			t.Errorf("%s: %q", name, expr)
-		}
-	}
-}
-
-// Prometheus itself shows that each failing code, in a database of its own, fires an alert without any other metric.
+// Prometheus itself shows that each code, in a database of its own, fires an alert of its severity.
 func TestEveryFailingCodeFires(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a long test: make test-all runs it")
@@ -83,11 +72,16 @@ rule_files: [%q]
 tests:
   - interval: 1m
     promql_expr_test:
-      - {expr: 'weir_problems unless on (database) ALERTS{alertstate="firing"}', eval_time: 20m}
+      - expr: 'weir_problems{code!~"stopped.*"} unless on (database, severity) ALERTS{alertstate="firing"}'
+        eval_time: 15m
     input_series:
+      - {series: weir_streaming, values: 1x15}
 `, alerts)
+	const series = "      - {series: 'weir_problems{database=%q,code=%q,severity=%q}', values: 1x15}\n"
 	for _, code := range append(codes(t), "added.later") {
-		text = fmt.Appendf(text, "      - {series: 'weir_problems{database=%[1]q,code=%[1]q,level=\"fail\"}', values: 1x20}\n", code)
+		for _, severity := range []string{"page", "ticket"} {
+			text = fmt.Appendf(text, series, code+"/"+severity, code, severity)
+		}
 	}
 	path := filepath.Join(t.TempDir(), "codes.yml")
 	if err := os.WriteFile(path, text, 0o600); err != nil {

@@ -7,7 +7,7 @@ import (
 )
 
 // address finds a page of the manual, with or without a heading.
-var address = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
+var address = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+(\.\w+)?)?`)
 
 // The pages and headings that messages, alerts and units name exist. Released migrations never change, so they may name
 // pages that are gone.

@@ -15,6 +15,7 @@ const widest = 120
 
 var (
 	link   = regexp.MustCompile(`(?:\]\(|src(?:set)?=")([^)"\s]+)[)"]`)
+	withID = regexp.MustCompile(`<a id="([^"]+)">`)
 	inCode = regexp.MustCompile("`([^`]+)`")
 	folder = regexp.MustCompile(`^[\w.-]+/`)
 )
@@ -84,8 +85,11 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// anchors returns what GitHub calls the headings of a page.
+// anchors returns what GitHub calls the headings of a page, and the ids of its own anchors.
 func anchors(p page) (all []string) {
+	for _, found := range withID.FindAllStringSubmatch(p.text(), -1) {
+		all = append(all, found[1])
+	}
 	for _, line := range p.lines {
 		if title := strings.TrimLeft(line, "#"); title != line {
 			all = append(all, strings.Map(func(r rune) rune {

@@ -11,7 +11,7 @@ import (
 // Under a publication of all tables, the runbook's statement moves rows with another server's
 // transaction ids, and such rows can be deleted from any partition.
 func TestPublishedUsageCanBeDeleted(t *testing.T) {
-	runbook, err := os.ReadFile("../docs/runbook/bills.md")
+	runbook, err := os.ReadFile("../docs/runbook.md")
 	if err != nil {
 		t.Fatal(err)
 	}

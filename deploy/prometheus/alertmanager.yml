@@ -2,7 +2,7 @@
 # It needs no inhibit_rules: the alerts themselves stay quiet while their cause pages.
 route:
   receiver: ticket
-  group_by: [alertname, exporter]
+  group_by: [alertname, code, exporter]
   repeat_interval: 24h
   routes:
     - matchers: ['severity="page"']

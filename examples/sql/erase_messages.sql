@@ -2,7 +2,7 @@
 --
 -- Run it as the schema's owner, and never for a lane that carries usage. First abandon any messages that are unsent;
 -- pending ones need --state pending. Relays can keep running. They then count their items again, which raises the
--- ticket WeirCountsDrift.
+-- ticket counts.drift.
 WITH erased AS (
     DELETE FROM weir.deliveries d USING weir.outbox o
      WHERE o.id = d.id AND o.exporter = 'events' AND o.tenant_key = 'acme'

@@ -185,7 +185,7 @@ func TestDocumentedCommands(t *testing.T) {
 		"docs/operate/further-uses.md", "docs/operate/configuration.md", "docs/operate/deployment.md", "docs/operate/failover.md",
 		"docs/operate/hosted-postgres.md", "docs/operate/install.md", "docs/operate/roles.md", "docs/operate/several-relays.md",
 		"docs/reference/metrics.md", "docs/reference/performance.md", "docs/reference/settings.md",
-		"docs/runbook.md", "docs/runbook/bills.md", "docs/runbook/items.md", "docs/runbook/relays.md",
+		"docs/runbook.md",
 	} {
 		text, err := os.ReadFile(repository + "/" + path)
 		if err != nil {

@@ -46,7 +46,7 @@ func dashboardHasData(t *testing.T, relay string) {
 	if err := json.Unmarshal(read("grafana/weir.json"), &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	queries := []query{{`ALERTS{alertname="WeirAttention"}`, "{{exporter}}"}} // the traffic has one such item
+	queries := []query{{`ALERTS{alertname="WeirTicket"}`, "{{code}}"}} // the traffic has one such item
 	for _, p := range dashboard.Panels {
 		queries = append(queries, p.Targets...)
 		for _, folded := range p.Panels {

@@ -15,7 +15,7 @@ SET LOCAL session_replication_role = replica;
 UPDATE weir.outbox SET inserted_at = inserted_at - interval '1 hour', due_at = due_at - interval '1 hour';
 UPDATE weir.windows SET due_since = due_since - interval '1 hour'`
 
-// WeirBehind pages when the lag is over five minutes.
+// A lane pages when its lag is over five minutes.
 func TestHeldUsageIsNoLagAndHidesNone(t *testing.T) {
 	pgtest.Long(t)
 	for name, record := range waysIn {

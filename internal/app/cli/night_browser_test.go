@@ -16,11 +16,11 @@ type atBrowser struct {
 	*browser.Tab
 	t       *testing.T
 	runbook map[string]runbook.Section
-	section string // of the alert that they follow
+	section string // of the problem that they follow
 }
 
-func (p *atBrowser) follows(alert string) {
-	section := p.runbook[alert].Text
+func (p *atBrowser) follows(family string) {
+	section := p.runbook[family].Text
 	p.section = strings.Join(strings.Fields(section), " ")
 }
 
@@ -74,13 +74,13 @@ func TestNightInABrowser(t *testing.T) {
 	p.poses("overview", 1440, "light")
 	p.poses("overview-dark", 1440, "dark")
 
-	p.follows("WeirLanePaused")
+	p.follows("paused")
 	p.Click(p.named("Lanes"))
 	p.Click("stripe_eu")
 	p.Wait("stripe_eu can't send", "It keeps trying")
 	n.EndOutage()
 
-	p.follows("WeirUncertain")
+	p.follows("reason")
 	p.Click(p.named("Queue"))
 	p.poses("queue", 1440, "light")
 	p.ClickBeside("lost/1", "")
@@ -92,7 +92,7 @@ func TestNightInABrowser(t *testing.T) {
 	p.Click(p.named("Preview: recover") + " all")
 	p.confirms("Recover 2 items", "Stripe's sums say which", "accepted 1, pending 1")
 
-	p.follows("WeirLineHalted")
+	p.follows("halted")
 	requeue := func(gone string) {
 		p.Click(p.named("Overview"))
 		p.ClickBeside("orders is blocked", "Open item")
@@ -105,7 +105,7 @@ func TestNightInABrowser(t *testing.T) {
 	requeue("Yes")
 	p.confirms("Requeue 1 item", "the customer exists now", "1 item requeued.")
 
-	p.follows("WeirAttention")
+	p.follows("reason")
 	p.Click(p.named("Queue"))
 	p.Wait("Add the feature to the mapping")
 	n.CorrectMapping()
@@ -121,13 +121,13 @@ func TestNightInABrowser(t *testing.T) {
 	p.Click(p.named("Preview: abandon"))
 	p.confirms("Abandon 3 items", "written off", "3 items abandoned.")
 
-	p.follows("WeirDrift")
+	p.follows("drift")
 	p.Click(p.named("Reconcile"))
 	p.Click(p.named("Preview: acknowledge") + " 40")
 	p.Wait("cus_import", "weir has sent 3 Stripe has 43")
 	p.confirms("Acknowledge", "finance has imported it", "The difference is acknowledged.")
 
-	p.follows("WeirUsageHeld")
+	p.follows("held")
 	p.Click(p.named("Usage"))
 	p.Wait("seats", "unknown_meter")
 	n.MendMeter()

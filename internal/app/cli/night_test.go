@@ -19,14 +19,14 @@ type onCall struct {
 	runbook map[string]runbook.Section
 }
 
-// reads returns the first command after some words in an alert's section, with its placeholders filled in.
-func (p *onCall) reads(alert, words string, fill ...string) []string {
+// reads returns the first command after some words in the section of a family of problems, with its placeholders filled in.
+func (p *onCall) reads(family, words string, fill ...string) []string {
 	p.t.Helper()
-	section := p.runbook[alert].Text
+	section := p.runbook[family].Text
 	_, rest, _ := strings.Cut(strings.Join(strings.Fields(section), " "), words)
 	found := documented.FindStringSubmatch(rest)
 	if found == nil {
-		p.t.Fatalf("docs/runbook.md: %s has no command after %q", alert, words)
+		p.t.Fatalf("docs/runbook.md: %s has no command after %q", family, words)
 	}
 	return strings.Fields(strings.NewReplacer(fill...).Replace(found[1]))[1:]
 }
@@ -64,35 +64,34 @@ func TestNightInAShell(t *testing.T) {
 	must(err)
 	n := night.Begin(t, night.Options{Program: self})
 	p := &onCall{newCLI(t, n.Env...), sections}
-	const shell = "**Shell:**"
 
-	p.sees(p.reads("WeirLanePaused", "Do nothing to the items"), `stripe_eu.*unreachable`)
+	p.sees(p.reads("paused", "Do nothing to the items"), `stripe_eu.*unreachable`)
 	n.EndOutage()
 
-	p.does(p.reads("WeirUncertain", shell), "1 accepted, 1 sent again", "Stripe's sums say which")
+	p.does(p.reads("reason", "Uncertain usage"), "1 accepted, 1 sent again", "Stripe's sums say which")
 
-	id := p.sees(p.reads("WeirLineHalted", shell), `orders. is blocked by item (\d+)`)
-	p.sees(p.reads("WeirLineHalted", "names the item", "ID", id), "Stripe has no such customer")
-	requeue := p.reads("WeirLineHalted", "Fix the cause", "ID", id)
+	id := p.sees(p.reads("halted", ""), `orders. is blocked by item (\d+)`)
+	p.sees(p.reads("halted", "names the item", "ID", id), "Stripe has no such customer")
+	requeue := p.reads("halted", "Fix the cause", "ID", id)
 	p.sees(requeue, `cause gone\? +No.*no customer cus_new`)
 	n.CreateCustomer()
 	p.does(requeue, `cause gone\? +Yes`, "the customer exists now")
 
-	reason := p.sees(p.reads("WeirAttention", shell), `(\w+): 12 items are quarantined`)
-	requeue = p.reads("WeirAttention", "a wrong mapping", "REASON", reason)
+	reason := p.sees(p.reads("reason", ""), `(\w+): 12 items are quarantined`)
+	requeue = p.reads("reason", "A wrong mapping", "REASON", reason)
 	p.sees(requeue, `cause gone\? +No.*no feature "search"`)
 	n.CorrectMapping()
 	p.does(requeue, `cause gone\? +Yes.*cus_mapped +t_mapped +12 +search +78\n`, "search is mapped")
 
-	tenant := p.sees(p.reads("WeirAttention", "the fix for each"), `quarantined +stripe +(\w+) .*customer_not_found`)
-	p.does(p.reads("WeirAttention", "will never have", "REASON", "customer_not_found", "TENANT", tenant), "Would abandon 3 items", "written off")
+	tenant := p.sees(p.reads("reason", "by reason"), `quarantined +stripe +(\w+) .*customer_not_found`)
+	p.does(p.reads("reason", "will never have", "REASON", "customer_not_found", "TENANT", tenant), "Would abandon 3 items", "written off")
 
-	p.sees(p.reads("WeirDrift", shell), `cus_import +tokens +3 +43`)
-	p.does(p.reads("WeirDrift", "Stripe has more"), "cus_import.*surplus of 40", "finance has imported it")
+	p.sees(p.reads("drift", ""), `cus_import +tokens +3 +43`)
+	p.does(p.reads("drift", "Stripe has more"), "cus_import.*surplus of 40", "finance has imported it")
 
-	p.sees(p.reads("WeirUsageHeld", shell), `seats.*unknown_meter|unknown_meter.*seats`)
+	p.sees(p.reads("held", ""), `seats.*unknown_meter|unknown_meter.*seats`)
 	n.MendMeter()
 
 	n.Check()
-	p.sees(p.reads("WeirAttention", shell), "No item needs you")
+	p.sees(p.reads("reason", ""), "No item needs you")
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/runbook"
 )
 
 // watched is a running relay with its log, metrics and console.
@@ -150,19 +149,17 @@ func TestProblemsNameTenantAndAmount(t *testing.T) {
 func TestEveryCodeShowsEverywhere(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	codes, err := runbook.Codes(repository)
-	must(err)
 	levels := map[string]doctor.Level{}
 	var planted []problem.Case
-	for _, code := range codes {
-		levels[code] = doctor.Fail
-		p := problem.New(code, problem.Bad, "mend it", "it is wrong")
-		p.Since = new(time.Now())
+	for _, k := range problem.Catalogue() {
+		if k.Code == "polling.stream" { // it is left out while another relay streams
+			continue
+		}
+		p := k.New("mend it", "it is wrong").As(problem.Ticket)
+		p.Since = new(time.Now().Add(-time.Hour))
 		p.Item = 1
 		planted = append(planted, p)
-	}
-	if len(levels) < 60 {
-		t.Fatalf("found only %d codes in the sources", len(levels))
+		levels[p.Code] = doctor.Fail
 	}
 	b := newBilling(t, sandbox.Config{})
 	report, err := json.Marshal(map[string]any{"problems": planted})

@@ -51,7 +51,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 func TestUsageDriftIsTold(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	mends := blocks(t, repository+"/docs/runbook/bills.md", "### WeirUsageDrifts")
+	mends := blocks(t, repository+"/docs/runbook.md", "### `usage` and `lost`")
 	for name, test := range map[string]struct{ cause, told, mend, counted string }{
 		"a proof has failed": {`UPDATE weir.usage_partitions SET rows = 1, drift = '2 rows are there'`,
 			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET rows = 0`, "0"},
@@ -65,7 +65,7 @@ func TestUsageDriftIsTold(t *testing.T) {
 			withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
 			configure(t, c, `usage: {meters: {tokens: {}}}`)
 			db.Exec(t, test.cause)
-			c.run("run", "--once").wants(exitFailed, test.told, "WeirUsageDrifts")
+			c.run("run", "--once").wants(exitFailed, test.told, "docs/runbook.md#usage-and-lost")
 			c.run("usage", "status").wants(exitOK, "DRIFT in "+test.told)
 			c.run("doctor").wants(exitFindings, test.told)
 			db.Exec(t, test.mend)

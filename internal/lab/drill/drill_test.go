@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 
 const (
 	// firesWithin leaves room for the wait that shortening takes from a page: with that, it comes within ten minutes.
-	firesWithin = 6 * time.Minute
+	firesWithin = 8 * time.Minute
 	endsWithin  = 5 * time.Minute
 )
 
@@ -32,33 +32,33 @@ const (
 type incident struct {
 	name   string
 	play   func(*deployment)
-	alerts []string // all that fire
+	alerts []string // all that fire: WeirPage and WeirTicket by their codes' families, the others by their names
 }
 
 // incidents are in one list for each deployment.
 var incidents = map[string][]incident{
 	"deploy": {
-		{"a billed column is renamed", renamedColumn, []string{"WeirMeterBroken"}},
+		{"a billed column is renamed", renamedColumn, []string{"tables"}},
 		{"one of two relays is gone", relayGone, []string{"WeirRelayDown"}},
 	},
 	"triggers": {
-		{"the triggers are disabled", disabledTriggers, []string{"WeirMeterBroken"}},
-		{"a forgotten session has locked the items", lockedTable, []string{"WeirBlocked"}},
+		{"the triggers are disabled", disabledTriggers, []string{"tables"}},
+		{"a forgotten session has locked the items", lockedTable, []string{"trouble"}},
 	},
 	"queue": {
-		{"three tenants have usage set aside", usageSetAside, []string{"WeirProblem"}},
+		{"three tenants have usage set aside", usageSetAside, []string{"tables"}},
 	},
 	"stripe": {
-		{"the key expires", expiredKey, []string{"WeirLaneUnauthorized"}},
-		{"Stripe answers 503", stripeDown, []string{"WeirProviderDown"}},
+		{"the key expires", expiredKey, []string{"paused"}},
+		{"Stripe answers 503", stripeDown, []string{"paused"}},
 	},
 	"roles": {
-		{"the relays lose all their tables", lostGrants, []string{"WeirBlocked"}},
+		{"the relays lose all their tables", lostGrants, []string{"trouble"}},
 		{"the relays may not log in", refusedLogin, []string{"WeirDatabaseDown"}},
 	},
 	"postgres": {
 		{"Postgres is down", postgresDown, []string{"WeirDatabaseDown"}},
-		{"an operator runs doctor, also while the relays lack a privilege", operatorsDoctor, []string{"WeirBlocked"}},
+		{"an operator runs doctor, also while the relays lack a privilege", operatorsDoctor, []string{"trouble"}},
 	},
 }
 
@@ -111,28 +111,27 @@ func (d *deployment) suffer(in incident) {
 	d.succeeds(operator, "doctor")
 }
 
-// runbookCommand returns the arguments of the command in an alert's section that begins with some words, with its
+// runbookCommand returns the arguments of the command in a section of the runbook that begins with some words, with its
 // placeholders filled in.
-func (d *deployment) runbookCommand(alert, begins string, fill ...string) []string {
+func (d *deployment) runbookCommand(section, begins string, fill ...string) []string {
 	d.t.Helper()
 	sections, err := runbook.Sections(repository)
 	d.must(err)
-	found := regexp.MustCompile("`weir (" + begins + "[^`]*)`").FindStringSubmatch(sections[alert].Text)
+	found := regexp.MustCompile("`weir (" + begins + "[^`]*)`").FindStringSubmatch(sections[section].Text)
 	if found == nil {
-		d.t.Fatalf("the runbook's %s lacks the command weir %s", alert, begins)
+		d.t.Fatalf("the runbook's %s lacks the command weir %s", section, begins)
 	}
 	return strings.Fields(strings.NewReplacer(fill...).Replace(found[1]))
 }
 
-// awaitNeed waits until weir status, which the alert's section must advise, tells an operator that a problem needs them.
-func (d *deployment) awaitNeed(alert, code string) {
+// awaitNeed waits until weir status tells an operator that a problem needs them.
+func (d *deployment) awaitNeed(code string) {
 	d.t.Helper()
-	command := append(d.runbookCommand(alert, "status"), "--json")
 	d.await(time.Minute, func() error {
 		var status struct {
 			Needs []struct{ Code, Level, Text, Cause, Fix string }
 		}
-		d.must(json.Unmarshal([]byte(d.succeeds(operator, command...)), &status))
+		d.must(json.Unmarshal([]byte(d.succeeds(operator, "status", "--json")), &status))
 		for _, p := range status.Needs {
 			if p.Code == code && p.Level != "" {
 				d.t.Log("status:", p.Text, p.Cause, p.Fix)
@@ -144,9 +143,9 @@ func (d *deployment) awaitNeed(alert, code string) {
 }
 
 // doctorFails returns what an operator's weir doctor says in its failures of one check. There must be some.
-func (d *deployment) doctorFails(alert, check string) (what string) {
+func (d *deployment) doctorFails(check string) (what string) {
 	d.t.Helper()
-	out, _ := d.weir(operator, append(d.runbookCommand(alert, "doctor"), "--json")...)
+	out, _ := d.weir(operator, "doctor", "--json")
 	var findings []struct{ Check, Level, What string }
 	d.must(json.Unmarshal([]byte(out), &findings))
 	for _, f := range findings {
@@ -163,10 +162,10 @@ func (d *deployment) doctorFails(alert, check string) (what string) {
 var confirmation = regexp.MustCompile(`\n  weir ([^\n]* --reason) `)
 
 // settle has the operator bill usage that is set aside: the preview, and then the command that it prints.
-func (d *deployment) settle(alert, why string) {
+func (d *deployment) settle(why string) {
 	d.t.Helper()
-	d.awaitNeed(alert, "tables."+why)
-	preview, err := d.weir(operator, d.runbookCommand(alert, "usage settle", "TABLE", "messages", "REASON", why)...)
+	d.awaitNeed("tables." + why)
+	preview, err := d.weir(operator, d.runbookCommand("tables", "usage settle", "TABLE", "messages", "REASON", why)...)
 	found := confirmation.FindStringSubmatch(preview)
 	if found == nil {
 		d.t.Fatalf("the preview has no command: %v\n%s", err, preview)
@@ -221,31 +220,29 @@ func firstStart(d *deployment) {
 }
 
 func renamedColumn(d *deployment) {
-	const alert = "WeirMeterBroken"
 	d.exec(owner, `ALTER TABLE messages RENAME tokens TO total_tokens`)
 	d.column = "total_tokens"
 	d.use()
-	d.awaitAlert(alert, "page", "SQL fails [meter tokens]")
-	d.awaitNeed(alert, "tables.unreadable")
+	d.awaitAlert("WeirPage", "page", "tables.unreadable")
+	d.awaitNeed("tables.unreadable")
 	d.writeSettings()
-	d.succeeds(owner, d.runbookCommand(alert, "migrate up")...)
+	d.succeeds(owner, d.runbookCommand("tables", "migrate up")...)
 }
 
 func disabledTriggers(d *deployment) {
-	const alert = "WeirMeterBroken"
 	d.exec(owner, `ALTER TABLE messages DISABLE TRIGGER USER`)
 	d.use()
-	d.awaitAlert(alert, "page", "triggers")
-	d.awaitNeed(alert, "tables.unrecorded")
-	d.succeeds(owner, d.runbookCommand(alert, "migrate up")...)
-	d.settle(alert, "missed")
+	d.awaitAlert("WeirPage", "page", "tables.unrecorded")
+	d.awaitNeed("tables.unrecorded")
+	d.succeeds(owner, d.runbookCommand("tables", "migrate up")...)
+	d.settle("missed")
 }
 
 func usageSetAside(d *deployment) {
 	d.execAt(d.server.URL("app"), `SET session_replication_role = replica`,
 		`INSERT INTO messages (customer, tokens) VALUES ('cus_1', 29), ('cus_2', 36), ('cus_3', 41)`)
-	d.awaitAlert("WeirProblem", "ticket", "tables.loaded")
-	d.settle("WeirProblem", "loaded")
+	d.awaitAlert("WeirTicket", "ticket", "tables.loaded")
+	d.settle("loaded")
 }
 
 func relayGone(d *deployment) {
@@ -254,35 +251,34 @@ func relayGone(d *deployment) {
 	d.use()
 	d.awaitAlert(alert, "ticket", d.listen[0])
 	d.awaitBill()
-	d.await(firesWithin, func() error { return d.query(`weir_problems{level!="note"}`, "code", "stopped.one_relay") })
-	d.awaitNeed(alert, "stopped.one_relay")
+	d.await(firesWithin, func() error { return d.query(`weir_problems{severity!="note"}`, "code", "stopped.one_relay") })
+	d.awaitNeed("stopped.one_relay")
 	d.startRelay(0)
 }
 
-// expiredKey has one relay send all waiting items after the fix, so that no item tells the other that the key works.
+// expiredKey stops the relay that sends. The other one stands by, and so never meets the refusal.
 func expiredKey(d *deployment) {
-	const alert = "WeirLaneUnauthorized"
 	d.keyExpired.Store(true)
-	d.await(firesWithin, func() error {
-		d.use()
-		return d.query(`weir_lane_paused{reason="unauthorized"} == 1`, "instance", d.listen[:]...)
-	})
-	d.awaitAlert(alert, "page", "key")
-	d.doctorFails(alert, "lane stripe")
+	d.use()
+	d.awaitAlert("WeirPage", "page", "paused.lane in the lane stripe")
+	d.doctorFails("lane stripe")
 	d.write(keyName(0), newKey)
-	d.awaitBill()
 	d.write(keyName(1), newKey)
-	d.awaitLogged("lane sends again")
-	d.awaitLogged("lane can't send")
+	d.awaitLogged("has changed, and is in use") // the manual says that the old key may be revoked then
+	d.awaitBill()
+	for _, message := range []string{"lane can't send", "lane sends again"} {
+		if n := strings.Count(d.log(0)+d.log(1), message); n != 1 {
+			d.t.Errorf("the relays have logged %q %d times", message, n)
+		}
+	}
 }
 
 func stripeDown(d *deployment) {
-	const alert = "WeirProviderDown"
 	_, err := d.stripe.AddFault(fault.Rule{Action: fault.Action{Kind: fault.Status, Status: 503}})
 	d.must(err)
 	d.use()
-	d.awaitAlert(alert, "page", "destination")
-	d.awaitNeed(alert, "paused.lane")
+	d.awaitAlert("WeirPage", "page", "paused.lane in the lane stripe")
+	d.awaitNeed("paused.lane")
 	d.stripe.ClearFaults()
 }
 
@@ -291,7 +287,7 @@ func postgresDown(d *deployment) {
 	d.use()
 	d.must(d.server.Crash())
 	d.awaitAlert(alert, "page", "Postgres")
-	d.doctorFails(alert, "database")
+	d.doctorFails("database")
 	d.await(firesWithin, func() error { return d.query(`weir_usage_lag_seconds > 90`, "instance", d.listen[:]...) })
 	d.awaitAlert(alert, "page", "Postgres") // still alone, although all else has failed by now
 	d.must(d.server.Restart(d.t.Context()))
@@ -304,27 +300,25 @@ func postgresDown(d *deployment) {
 }
 
 func operatorsDoctor(d *deployment) {
-	const alert = "WeirBlocked"
 	if said := d.succeeds(operator, "doctor"); strings.Contains("\n"+said, "\nwarn ") {
 		d.t.Errorf("all is well, but doctor says:\n%s", said)
 	}
 	d.exec(owner, `REVOKE UPDATE ON weir.deliveries FROM weir_relay`)
 	d.use()
-	d.awaitAlert(alert, "page", "missing_privilege")
-	if what := d.doctorFails(alert, "privileges"); !strings.HasSuffix(what, "weir_relay lacks weir.deliveries UPDATE") {
+	d.awaitAlert("WeirPage", "page", "trouble.")
+	if what := d.doctorFails("privileges"); !strings.HasSuffix(what, "weir_relay lacks weir.deliveries UPDATE") {
 		d.t.Errorf("doctor says: %s", what)
 	}
-	d.succeeds(owner, d.runbookCommand(alert, "migrate roles")...)
+	d.succeeds(owner, d.runbookCommand("trouble", "migrate roles")...)
 }
 
 func lostGrants(d *deployment) {
-	const alert = "WeirBlocked"
 	d.exec(owner, `REVOKE ALL ON ALL TABLES IN SCHEMA weir FROM weir_relay`)
 	d.use()
-	d.awaitAlert(alert, "page", "missing_privilege")
-	d.awaitNeed(alert, "trouble.privileges")
-	d.doctorFails(alert, "privileges")
-	d.succeeds(owner, d.runbookCommand(alert, "migrate roles")...)
+	d.awaitAlert("WeirPage", "page", "trouble.")
+	d.awaitNeed("trouble.privileges")
+	d.doctorFails("privileges")
+	d.succeeds(owner, d.runbookCommand("trouble", "migrate roles")...)
 }
 
 func refusedLogin(d *deployment) {
@@ -342,15 +336,14 @@ func refusedLogin(d *deployment) {
 }
 
 func lockedTable(d *deployment) {
-	const alert = "WeirBlocked"
 	session, err := pgx.Connect(d.t.Context(), d.url(owner))
 	d.must(err)
 	defer session.Close(d.t.Context())
 	_, err = session.Exec(d.t.Context(), `BEGIN; LOCK TABLE weir.deliveries`)
 	d.must(err)
 	d.use()
-	d.awaitAlert(alert, "page", "(lock)")
-	said, _ := d.weir(operator, d.runbookCommand(alert, "doctor")...)
+	d.awaitAlert("WeirPage", "page", "trouble.")
+	said, _ := d.weir(operator, d.runbookCommand("trouble", "doctor")...)
 	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d)", session.PgConn().PID())
 	if !strings.Contains(said, fix) {
 		d.t.Errorf("doctor doesn't name the session:\n%s", said)

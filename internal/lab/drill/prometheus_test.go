@@ -21,9 +21,9 @@ const (
 
 var waits = regexp.MustCompile(`(?m)^ +for: \d+[mh]$`)
 
-// shortened returns the rules with shorter waits, and with the ages of five minutes shortened alike.
+// shortened returns the rules with shorter waits, also those after a page.
 func (d *deployment) shortened(rules string) string {
-	rules = strings.ReplaceAll(rules, "_seconds) > 300", fmt.Sprint("_seconds) > ", 300/speedUp))
+	rules = strings.ReplaceAll(rules, "[3m]", fmt.Sprintf("[%v]", 3*time.Minute/speedUp))
 	return waits.ReplaceAllStringFunc(rules, func(line string) string {
 		key, value, _ := strings.Cut(line, ": ")
 		wait, err := time.ParseDuration(value)
@@ -114,7 +114,7 @@ func (d *deployment) awaitCalm() {
 		if err := d.query(looked, "instance", d.listen[:]...); err != nil {
 			return err
 		}
-		return d.query(`ALERTS or weir:database:paging or weir:lane:paging or weir_problems{level!="note"}`, "")
+		return d.query(`ALERTS or weir:database:paging or weir:lane:stopped or weir_problems{severity!="note"}`, "")
 	})
 }
 
@@ -122,7 +122,7 @@ func (d *deployment) awaitCalm() {
 func (d *deployment) checkFired(alerts ...string) {
 	d.t.Helper()
 	fired := fmt.Sprintf(`max_over_time(ALERTS{alertstate="firing"}[%dms])`, time.Since(d.began).Milliseconds())
-	if err := d.query(fired, "alertname", alerts...); err != nil {
+	if err := d.query(`label_replace(`+fired+`, "alertname", "$1", "code", "(.+)[.].*")`, "alertname", alerts...); err != nil {
 		d.t.Error(err)
 	}
 }

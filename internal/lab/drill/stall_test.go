@@ -1,13 +1,11 @@
 package drill
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
 	"regexp"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -66,11 +64,9 @@ func TestStalledOutboxTablePages(t *testing.T) {
 	const pages = `ALERTS{severity="page", alertstate="firing"}`
 
 	d.exec(owner, auditSQL, `INSERT INTO events (tenant) SELECT i % 6 FROM generate_series(1, 600) i`)
-	d.await(firesWithin, func() error { return d.query(pages, "alertname", "WeirBehind") })
-	var alerts json.RawMessage
-	d.must(d.askPrometheus("alerts", &alerts))
-	if !strings.Contains(string(alerts), "rows wait in an outbox table") || received.Load() != 0 {
-		t.Errorf("%d events have arrived, and the alerts are %s", received.Load(), alerts)
+	d.await(firesWithin, func() error { return d.query(pages, "code", "subscription.held") })
+	if received.Load() != 0 {
+		t.Errorf("%d events have arrived", received.Load())
 	}
 	d.says("status", `^(Some e|E)vents .* now\.\nNot all events are delivered`, `hooks( +0)+ +\d+m`)
 	d.says("top", `rows wait in public.events`)

@@ -293,6 +293,6 @@ func (s *laneSwitch) printState(w kit.Text, l *laneState, done bool) {
 		} else if !l.Closes.IsZero() {
 			w.Say("The next invoice closes at %s, in %s.", l.Closes, units.Age(time.Until(l.Closes)))
 		}
-		w.Say("The pause mutes no alert: WeirBehind pages once an item has waited for ten minutes.")
+		w.Say("The pause mutes no alert: weir pages once an item has waited for seven minutes.")
 	}
 }

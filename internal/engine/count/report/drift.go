@@ -8,7 +8,7 @@ import (
 )
 
 // MendDrift says what to do about Progress.Drift.
-const MendDrift = "follow WeirUsageDrifts in docs/runbook.md"
+const MendDrift = "follow docs/runbook.md#usage-and-lost"
 
 // driftSQL describes the partitions whose proof has failed, and those that somebody has dropped or detached though they
 // may have had rows.
