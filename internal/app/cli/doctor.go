@@ -30,6 +30,7 @@ temporary slot, and contacts each lane's destination: at a billing provider, it 
 In an operator's or a reader's role, it reads the privileges of the relays' role instead of trying them,
 and skips the checks that need a secret file which it can't read.
 With several databases it checks all, and compares them, unless --database picks one.
+On the schema of an earlier release, it only lists the steps of the upgrade that this installation needs.
 
 The checks leave only a gap in the item ids, and an empty message in the write-ahead log that
 tests whether commits complete. The exit code is 3 if a check fails.`,
@@ -42,7 +43,7 @@ tests whether commits complete. The exit code is 3 if a check fails.`,
 			defer all.Close()
 			settings := a.Settings
 			var providers *doctor.Providers
-			if !offline {
+			if !offline && len(settings.OldNames()) == 0 { // an old name may have a destination's address
 				providers = doctor.AskProviders(ctx, settings, a.Logger(settings))
 			}
 			if a.CoversAll() {
@@ -86,6 +87,7 @@ func examineAll(ctx context.Context, a *kit.App, all shards.Set, providers *doct
 
 // printFindings prints the findings. It returns an error if a check failed.
 func printFindings(a *kit.App, found []doctor.Finding) error {
+	found = doctor.OnlyUpgrades(found)
 	failed := 0
 	var all kit.Alike[doctor.Finding]
 	for i, f := range found {

@@ -45,14 +45,15 @@ weir.usage_so_far knows the configured meters from now on, even before a relay h
 
 Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
 stops waiting so that it doesn't block them. It then retries for up to ten minutes. To upgrade
-from release 0.12.0 or older, stop the relays first: while one runs, no database is changed.
+from release 0.12.0 or older, stop the relays first: while one runs, no database is changed. If that
+upgrade has steps for this installation, it shows them in a preview, and exits with 3.
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
 		Confirm: action.Unsigned,
 		On:      kit.AllDatabases,
 		Run: func(ctx context.Context, a *kit.App) error {
-			if err := checkAllRelays(ctx, a); err != nil {
+			if err := confirmUpgrade(ctx, a); err != nil {
 				return err
 			}
 			answer := a.Action

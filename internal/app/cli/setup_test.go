@@ -97,6 +97,6 @@ func TestSchemaIsNotThisPrograms(t *testing.T) {
 	expect(t, diagnose(c, exitOK, "--offline"), "schema", doctor.Warn, "newer than this program")
 
 	db.Exec(t, `DELETE FROM weir.migrations WHERE version_id IN (999, $1)`, migrations.Latest())
-	expect(t, diagnose(c, exitFindings, "--offline"), "schema", doctor.Fail, "older than this program")
+	expect(t, diagnose(c, exitFindings, "--offline"), "upgrade", doctor.Fail, "older than this program")
 	c.run("run").wants(exitFailed, "older than this program", "run weir migrate up first")
 }

@@ -41,6 +41,7 @@ type Config struct {
 
 	types    []exporter.Type
 	settings []leaf            // in the order of the fields
+	oldNames []*Error          // see OldNames
 	held     []*held           // the secrets of the lanes
 	file     string            // the file that was read, or ""
 	driver   map[string]string // the environment variables that name files for the Postgres driver

@@ -40,6 +40,11 @@ func Load(s Sources) (*Config, error) {
 	if len(o.errs) == 0 {
 		o.errs = c.validate()
 	}
+	if !s.TakeOldNames || len(o.errs) > 0 {
+		for _, old := range c.oldNames {
+			o.errs = append(o.errs, old)
+		}
+	}
 	return c, errors.Join(o.errs...)
 }
 
@@ -57,6 +62,9 @@ type Sources struct {
 	Secrets *redact.Secrets
 	// Unused are the connections that the caller never opens.
 	Unused Unused
+	// TakeOldNames makes old names of settings no error, for a caller that lists Config.OldNames as steps of an upgrade.
+	// Their values have no effect, so it must do nothing else if there are any.
+	TakeOldNames bool
 }
 
 // DefaultFile is read from the working directory if no other file is named.

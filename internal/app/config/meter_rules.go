@@ -142,6 +142,9 @@ func (c *Config) sharedLevel(name string, stored map[string]count.Meter) *doubt 
 	return nil
 }
 
+// SharesLevel reports whether a meter shares its event with another, although one of them is a last value.
+func (c *Config) SharesLevel(meter string) bool { return c.sharedLevel(meter, nil) != nil }
+
 // goesAsStored reports whether a meter has the aggregate and the destination that are stored.
 func (c *Config) goesAsStored(name string, stored map[string]count.Meter) bool {
 	m, was := c.Usage.Meters[name], stored[name]

@@ -6,6 +6,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Bills reports whether a lane sends to a billing provider.
@@ -63,6 +64,15 @@ func (c *Config) Account(lane string) Account {
 		}
 	}
 	return a
+}
+
+// UsualRoute returns the route of a lane's items that don't overflow, and whether the lane has several routes.
+func (c *Config) UsualRoute(lane string) (usual machine.Route, several bool) {
+	_, several = c.Lanes[lane].Settings.(*stripe.Settings)
+	if c.Account(lane).streams {
+		return machine.Streamed, several
+	}
+	return machine.SingleCall, several
 }
 
 // takesReports reports whether Stripe's error reports reach a lane by its webhook.

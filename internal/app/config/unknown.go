@@ -12,42 +12,27 @@ import (
 )
 
 // lookUp ends the refusal of a name if weir can't tell which one was meant.
-const lookUp = ". Run weir config reference for all settings, or see CHANGELOG.md for the renamed ones"
-
-// The setting that weir init wrote up to 0.12.0, and why it is refused.
-const (
-	mergeAfter = "usage.merge_after"
-	nowPacked  = "no longer exists, since relays pack old items without a setting: "
-)
+const lookUp = ". Run weir config reference for all settings"
 
 // refuseUnknown reports the variables and flags that match no setting, and adds to the refusal of a key where it belongs.
 func (o *overlay) refuseUnknown() {
 	for name := range sorted.Map(o.env) {
-		if name == variables(mergeAfter)[0] {
-			o.refuse(Origin{"env", name}, mergeAfter, nowPacked+"unset this variable")
+		if o.refuseOldName(Origin{"env", name}, o.oldSettingOf(name)) {
 			continue
 		}
 		o.refuse(Origin{"env", shownVariable(name)}, "", "unknown variable"+o.variableHint(name))
 	}
-	var paths []string
-	for _, l := range o.settings {
-		paths = append(paths, l.path)
-	}
-	for path, refusal := range o.unknown {
-		if path == mergeAfter {
-			refusal.Path = path
-			refusal.Problem = nowPacked + "delete this line"
+	paths := o.paths()
+	for path, refusal := range sorted.Map(o.unknown) {
+		if o.refuseOldName(refusal.Origin, path) {
+			o.errs = slices.DeleteFunc(o.errs, func(err error) bool { return err == refusal })
 		} else if meant := deeper(path, paths); meant != "" {
 			refusal.Path = path
 			refusal.Problem = "unknown key; did you mean " + meant + "?"
 		}
 	}
 	for _, f := range o.flags {
-		if slices.Contains(paths, f.Path) {
-			continue
-		}
-		if f.Path == mergeAfter {
-			o.refuse(Origin{"flag", f.Name}, f.Path, nowPacked+"leave this flag out")
+		if slices.Contains(paths, f.Path) || o.refuseOldName(Origin{"flag", f.Name}, f.Path) {
 			continue
 		}
 		hint := cmp.Or(setting.DidYouMean(f.Path, paths), lookUp)
@@ -56,6 +41,13 @@ func (o *overlay) refuseUnknown() {
 		}
 		o.refuse(Origin{"flag", f.Name}, shownSetting(f.Path, paths), "unknown setting"+hint)
 	}
+}
+
+func (o *overlay) paths() (paths []string) {
+	for _, l := range o.settings {
+		paths = append(paths, l.path)
+	}
+	return paths
 }
 
 func (o *overlay) variableHint(name string) string {
@@ -97,11 +89,14 @@ func shownSetting(path string, paths []string) string {
 		known = append(known, strings.Split(p, ".")...)
 	}
 	keys := strings.Split(path, ".")
+	if OwnWords(path) {
+		return path
+	}
 	if !slices.Contains(known, keys[0]) {
 		return setting.ShownName(path, paths)
 	}
 	for i, key := range keys {
-		if setting.ShownName(key, known) != key {
+		if setting.ShownName(key, known) != key && !OwnWords(key) {
 			rest := setting.Shown(strings.Join(keys[i:], "."), nil)
 			return strings.Join(append(keys[:i], rest), ".")
 		}

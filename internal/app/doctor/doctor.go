@@ -54,6 +54,14 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	if !d.Among {
 		d.findings = Common(d.Config, nil)
 	}
+	reached := d.Pool
+	if unreachable != nil {
+		reached = nil
+	}
+	upgrade := FindUpgrade(ctx, d.Config, reached)
+	if upgrade != nil {
+		d.findings = upgrade.findings()
+	}
 	if unreachable != nil {
 		urls := d.Config.Database
 		unreachable = BehindPooler(ctx, unreachable, urls.URL.Reveal(), urls.ReplicationURL.Reveal())
@@ -63,7 +71,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 		} else if d.Config.Replication.Enabled {
 			d.probe(ctx)
 		}
-	} else {
+	} else if upgrade == nil {
 		d.db = d.Pool
 		d.server(ctx)
 		if d.Config.Label() != "" {
@@ -85,7 +93,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 			d.add("replication", Note, "", "is off: the relay polls the table every %v", d.Config.Relay.PollInterval)
 		}
 	}
-	if d.Providers != nil {
+	if d.Providers != nil && upgrade == nil {
 		d.providers(ctx)
 	}
 	for i := range d.findings {

@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -102,11 +104,16 @@ func (a *App) Load() (*config.Config, error) {
 		return a.Settings, nil
 	}
 	sources := config.Sources{Types: a.Types, File: a.file, Env: a.env, Secrets: a.secrets, Unused: unusedBy(a.command)}
+	sources.TakeOldNames = slices.Contains([]string{"weir doctor", "weir status", "weir migrate up"}, a.command)
 	var bad error // returned after the rest is loaded, which sets the log format
 	for _, set := range a.sets {
 		path, value, ok := strings.Cut(set, "=")
 		if !ok {
-			bad = action.Inputf("--set %s: write key=value, such as --set policy.lease=3m", redact.Quote(set))
+			shown := redact.Quote(set)
+			if config.OwnWords(set) {
+				shown = strconv.Quote(set)
+			}
+			bad = action.Inputf("--set %s: write key=value, such as --set policy.lease=3m", shown)
 			continue
 		}
 		sources.Flags = append(sources.Flags, config.Flag{Name: "--set", Path: path, Value: value})

@@ -28,9 +28,7 @@ COMMIT`)
 		restore = s.followFix()
 	}
 	s.db.Exec(t, `CREATE TABLE public.before AS SELECT to_jsonb(i) AS item FROM weir.items i`)
-	if r := s.weir("migrate", "up"); r.code != 0 {
-		t.Errorf("migrate up: %+v", r)
-	}
+	s.mustMigrate()
 	restore()
 	if n := s.count(`SELECT count(*) FROM public.before WHERE NOT EXISTS (SELECT FROM weir.items i WHERE to_jsonb(i) @> item)`); n != 0 {
 		t.Errorf("the migrations have changed %d items", n)
@@ -117,7 +115,7 @@ CREATE VIEW public."Open items" AS SELECT * FROM weir.deliveries;
 GRANT SELECT ON public."Open items" TO pg_monitor;
 CREATE TABLE public.lines (item bigint REFERENCES weir.outbox);
 INSERT INTO public.lines VALUES (2)`)
-	r := s.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "migrate", "up")
+	r := s.migrate()
 	if r.code != 1 || s.count(`SELECT max(version_id) FROM weir.migrations`) != 2 {
 		s.Fatalf("migrate up: %+v", r)
 	}

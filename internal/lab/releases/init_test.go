@@ -36,7 +36,7 @@ func keepsWhatInitSetUp(t *testing.T, old, now build) {
 	record(2) // while no relay runs
 	s.build = now
 	s.config = write(t, "weir.yaml", mergeAfter.ReplaceAllString(read(t, s.config), ""))
-	s.weir("migrate", "up")
+	s.mustMigrate()
 	record(4)
 	s.weir("run", "--once", "--flush")
 	sent(7)

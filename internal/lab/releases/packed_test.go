@@ -31,7 +31,7 @@ func packsWhatWasSent(t *testing.T, old, now build) {
 	s.db.Exec(t, sentAtOnceSQL)
 
 	s.build = now
-	s.weir("migrate", "up")
+	s.mustMigrate()
 	relay := s.startRelay(read(t, s.config))
 	confirms := func(later int) {
 		t.Helper()

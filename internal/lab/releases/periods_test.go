@@ -31,7 +31,7 @@ func creditsWhatWasSent(t *testing.T, old, now build) {
 		t.Fatalf("the release has sent %d", n)
 	}
 	s.build = now
-	s.weir("migrate", "up")
+	s.mustMigrate()
 	use(s.hour.Add(2*time.Hour), 25)
 	s.invoiced(26)
 }

@@ -39,6 +39,10 @@ func TestReleases(t *testing.T) {
 			if i > slices.Index(commits, eighth) {
 				t.Run("packing", func(t *testing.T) { packsWhatWasSent(t, old, now) })
 			}
+			if i >= slices.Index(commits, LastWithoutRoutes) {
+				t.Run("steps", func(t *testing.T) { needsNoSteps(t, old, now) })
+				t.Run("rollback", func(t *testing.T) { sendsAfterARollback(t, old, now) })
+			}
 			t.Run("data", func(t *testing.T) {
 				s := newSite(t, old, commit)
 				s.work(now)

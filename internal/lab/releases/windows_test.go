@@ -18,7 +18,7 @@ func continuesWindows(t *testing.T, old, now build) {
 	record(2) // while no relay runs
 
 	s.build = now
-	s.weir("migrate", "up")
+	s.mustMigrate()
 	record(4)
 	s.weir("run", "--once", "--flush")
 	const sentSQL = `SELECT sum((payload ->> 'value')::numeric)::bigint FROM weir.items WHERE state IN ('accepted', 'confirmed')`

@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -42,7 +44,12 @@ With several databases, it shows a row for each. --database shows one in full.`,
 		On: kit.NoDatabase,
 		Run: func(ctx context.Context, a *kit.App) error {
 			j := kit.Each[*admin.Status]{
-				Do:    func(ctx context.Context, db *admin.Database) (*admin.Status, error) { return db.Status(ctx, count) },
+				Do: func(ctx context.Context, db *admin.Database) (*admin.Status, error) {
+					if upgrade := doctor.FindUpgrade(ctx, db.Settings, db.Pool); upgrade != nil {
+						return nil, upgrade
+					}
+					return db.Status(ctx, count)
+				},
 				Print: printStatus, PrintAll: printStatuses,
 			}
 			if !count {
@@ -52,7 +59,7 @@ With several databases, it shows a row for each. --database shows one in full.`,
 			if err == nil {
 				err = j.Run(ctx, a)
 			}
-			if err == nil || a.Settings == nil || a.CoversAll() {
+			if err == nil || a.Settings == nil || a.CoversAll() || errors.As(err, new(*doctor.Upgrade)) {
 				return err
 			}
 			// The relay may know more about the problem.
