@@ -26,16 +26,22 @@ func TestUnknownNamesOnTheCommandLine(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, "WEIR_STRIPE_URL=http://127.0.0.1:1")
 	for line, want := range map[string]string{
-		"status --jsno":                 "unknown flag: --jsno; did you mean --json?",
-		"list --oldest_first":           "did you mean --oldest-first?",
-		"list --password=swordfish":     "unknown flag: --password.",
-		"list --hunter2hunter2":         "unknown flag: --(redacted: 14 characters).",
-		"list -swordfish":               "(redacted: 9 characters)",
-		"list --filter buyer=swordfish": `there is no filter "buyer"`,
-		"list --filter purchaser=a":     `there is no filter "purchaser"`,
-		"swordfish":                     "has no command (redacted: 9 characters)\n",
-		"stop":                          "has no command \"stop\"\n", // not top
-		"slot stop":                     "has no command \"stop\"\n", // not drop
+		"status --jsno":                         "unknown flag: --jsno; did you mean --json?",
+		"list --oldest_first":                   "did you mean --oldest-first?",
+		"list --password=swordfish":             "unknown flag: --password.",
+		"list --hunter2hunter2":                 "unknown flag: --(redacted: 14 characters).",
+		"list -swordfish":                       "(redacted: 9 characters)",
+		"list --filter buyer=swordfish":         `there is no filter "buyer"`,
+		"list --filter purchaser=a":             `there is no filter "purchaser"`,
+		"swordfish":                             "has no command (redacted: 9 characters)\n",
+		"upgrade":                               `has no command "upgrade". To upgrade, run the new program's weir doctor`,
+		"refund":                                `has no command "refund". To take usage back`,
+		"refund-swordfish":                      "has no command (redacted: 16 characters)\n",
+		"config show usage.merge_after":         `"usage.merge_after"`,
+		"status --set reconcile.reads_per_hour": `--set "reconcile.reads_per_hour": write key=value`,
+		"status --set usage.metres.tokens.write_off_up_to=1": "usage.metres.tokens.write_off_up_to: unknown setting",
+		"stop":      "has no command \"stop\"\n", // not top
+		"slot stop": "has no command \"stop\"\n", // not drop
 	} {
 		r := c.run(strings.Fields(line)...)
 		r.wants(exitUsage, want)

@@ -137,9 +137,14 @@ func (a *App) withoutArguments(root *cobra.Command, text string) string {
 	if a.Settings != nil {
 		known = slices.AppendSeq(known, maps.Keys(a.Settings.Lanes))
 	}
-	add := func(f *pflag.Flag) { known = append(known, f.Name) }
+	help := slices.Collect(maps.Keys(notCommands))
+	add := func(f *pflag.Flag) {
+		known = append(known, f.Name)
+		help = append(help, f.Name, f.Usage)
+	}
 	for _, c := range Tree(root) {
 		known = append(known, c.Name())
+		help = append(help, c.Name(), c.Short, c.Long)
 		c.Flags().VisitAll(add)
 		c.PersistentFlags().VisitAll(add)
 	}
@@ -151,7 +156,7 @@ func (a *App) withoutArguments(root *cobra.Command, text string) string {
 			parts = append(parts, name)
 		}
 		for _, part := range parts {
-			if part != "" && !dateAndTime.MatchString(part) && !config.Recognised(part, known) {
+			if part != "" && !dateAndTime.MatchString(part) && !config.Recognised(part, known) && !config.OwnWords(part, help...) {
 				text = strings.ReplaceAll(text, strconv.Quote(part), redact.Quote(part))
 				text = strings.ReplaceAll(text, part, redact.Quote(part))
 			}
@@ -172,6 +177,12 @@ func (a *App) exitCode(err error) int {
 	return ExitFailed
 }
 
+// notCommands says what to do instead, for tasks that people take for commands.
+var notCommands = map[string]string{
+	"upgrade": ". To upgrade, run the new program's weir doctor, which lists your steps: see docs/upgrading.md",
+	"refund":  ". To take usage back, record a correction: see docs/guide/6-fixing.md#a-quantity-was-wrong",
+}
+
 // unknownCommand refuses arguments to a command that only has subcommands.
 func unknownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
@@ -181,7 +192,8 @@ func unknownCommand(c *cobra.Command, args []string) error {
 	for _, known := range c.Commands() {
 		names = append(names, known.Name())
 	}
-	return fmt.Errorf("%s has no command %q%s", c.CommandPath(), args[0], setting.DidYouMean(args[0], names))
+	hint := cmp.Or(setting.DidYouMean(args[0], names), notCommands[args[0]])
+	return fmt.Errorf("%s has no command %q%s", c.CommandPath(), args[0], hint)
 }
 
 // AtLeast1 checks a flag that needs a positive number.
