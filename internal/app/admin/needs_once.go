@@ -152,6 +152,7 @@ func (g meterGroup) problem() problem.Case {
 		if p.Fix != joined.Fix {
 			withOwnFix = append(withOwnFix, p.Meter)
 		}
+		joined.Decisions = slices.Concat(joined.Decisions, p.Decisions)
 		joined.Since = earliest(joined.Since, p.Since)
 		joined.By = earliest(joined.By, p.By)
 	}

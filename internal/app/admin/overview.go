@@ -44,6 +44,8 @@ type Overview struct {
 	SafetyErr   error           `json:"-"`
 	QueueErr    error           `json:"-"`
 	UsageErr    error           `json:"-"`
+
+	misaddressed []Misaddressed
 }
 
 // Overview reads it in seven statements, and one more each for followed tables and for usage behind the queue. A part that
@@ -103,7 +105,11 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	case when == inspectAlways, when == inspectIfQuick && s.Problems == nil:
 		s.Problems = db.inspect(ctx, f.Slot.Name)
 	case when == inspectNever && !f.Runs() && o.Err() == nil:
-		s.Problems = db.inspectForRelays(ctx, f.Slot.Name)
+		s.Problems = db.inspectForRelays(ctx, f.Slot.Name, s.Acted)
+	case when == inspectNever && s.Acted.After(s.Inspected) && slices.ContainsFunc(s.Problems, answerable):
+		fresh := slices.Clone(db.inspectForRelays(ctx, f.Slot.Name, s.Acted)) // the action may have settled one
+		fresh = slices.DeleteFunc(fresh, func(p problem.Case) bool { return !answerable(p) && !p.Is(problem.Failed) })
+		s.Problems = append(slices.DeleteFunc(s.Problems, answerable), fresh...)
 	case when == inspectIfQuick:
 		bounded, cancel := context.WithTimeout(ctx, quick)
 		defer cancel()
@@ -120,6 +126,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	orderErr := db.noteOvertaken(ctx, queue, f, when != inspectNever)
 	invoices, lines := o.Invoices.Problems(ctx, db)
 	o.Needs = needsOf(f, s, queue, invoices)
+	db.offerCustomers(ctx, o, queue.Groups)
 	if orderErr != nil {
 		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken these", orderErr))
 	}
@@ -173,7 +180,7 @@ func (db *Database) UnbilledRawUsage(ctx context.Context, fleet monitor.Fleet) (
 	}
 	o.Needs = o.Safety.Problems
 	if !o.Runs() {
-		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot))
+		o.Needs = slices.Clone(db.inspectForRelays(ctx, db.Settings.Replication.Slot, o.Safety.Acted))
 	}
 	db.addUnbilled(ctx, o, o.Needs, invoice.Unsettled{})
 	return o.Usage, o.UsageErr

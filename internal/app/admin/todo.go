@@ -2,10 +2,8 @@ package admin
 
 import (
 	"context"
-	"slices"
 
 	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
@@ -29,18 +27,13 @@ func (db *Database) Todo(ctx context.Context) (*Todo, error) {
 		todo.Waiting, err = Queue(ctx, db)
 		return todo, err
 	}
-	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Problems: []problem.Case{}}
+	todo := &Todo{Waiting: o.Queue, Usage: o.Usage, Misaddressed: o.misaddressed, Problems: []problem.Case{}}
 	for _, p := range o.Problems() {
-		ofItems := p.Is(deliver.Queued, deliver.AlsoQueued)
+		ofItems := OfItems(p)
 		if p.Unbilled && !ofItems || p.Family() == "unchecked" {
 			todo.Problems = append(todo.Problems, p)
 		} else if !ofItems && p.Needy() && (p.UrgentAt == nil || p.Fails()) { // a delay may yet end by itself
 			todo.Others = append(todo.Others, p)
-		}
-	}
-	if o.QueueErr == nil && slices.ContainsFunc(o.Queue.Groups, Group.NeedsCustomer) {
-		if todo.Misaddressed, err = ReadMisaddressed(ctx, db); err != nil {
-			todo.Problems = append(todo.Problems, problem.Unchecked("The customers of rejected items", err))
 		}
 	}
 	return todo, o.QueueErr

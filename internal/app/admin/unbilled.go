@@ -17,19 +17,23 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// inspectForRelays returns the problems that leave usage unbilled, while no relay looks for them.
-func (db *Database) inspectForRelays(ctx context.Context, slot string) []problem.Case {
-	if last := db.cache.inspection.Load(); last != nil && time.Since(last.at) < queue.LookBusy {
+// answerable reports whether a problem's kind has answers.
+func answerable(p problem.Case) bool { return len(p.Kind().Answers) > 0 }
+
+// inspectForRelays returns the problems that leave usage unbilled or have answers, while no relay looks for them, or
+// none has since a person last acted.
+func (db *Database) inspectForRelays(ctx context.Context, slot string, acted time.Time) []problem.Case {
+	if last := db.cache.inspection.Load(); last != nil && last.acted.Equal(acted) && time.Since(last.at) < queue.LookBusy {
 		return last.problems
 	}
 	shared, done := forAllReaders(ctx)
 	defer done()
 	found := problem.Find(shared, queue.Quick(queue.Sources(db, db.Settings, slot))...)
 	problems := slices.DeleteFunc(found, func(p problem.Case) bool {
-		return !p.Unbilled && p.Code != "unchecked.failed"
+		return !p.Unbilled && !answerable(p) && p.Code != "unchecked.failed"
 	})
 	if ctx.Err() == nil {
-		db.cache.inspection.Store(&ownInspection{at: time.Now(), problems: problems})
+		db.cache.inspection.Store(&ownInspection{at: time.Now(), acted: acted, problems: problems})
 	}
 	return problems
 }

@@ -33,6 +33,7 @@ const namesFor = 10 * time.Minute
 
 type ownInspection struct {
 	at       time.Time
+	acted    time.Time // when a person had last confirmed an action
 	problems []problem.Case
 }
 

@@ -6,13 +6,17 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -28,18 +32,6 @@ func (g Group) NeedsCustomer() bool { return g.Mend == mendCustomer }
 // Misaddressed are such items that belong to the same customer, as far as weir can tell.
 type Misaddressed struct{ inspect.Misaddressed }
 
-// mostMisaddressed limits the customers that the queue names.
-const mostMisaddressed = 50
-
-// ReadMisaddressed returns the customers with the most of them.
-func ReadMisaddressed(ctx context.Context, db machine.DB) (all []Misaddressed, _ error) {
-	found, err := inspect.ReadMisaddressed(ctx, db, reconcile.UnknownCustomer, mostMisaddressed)
-	for _, m := range found {
-		all = append(all, Misaddressed{m})
-	}
-	return all, err
-}
-
 // Selection returns the filter of the items, as in an address.
 func (m Misaddressed) Selection() url.Values {
 	selection := url.Values{
@@ -50,6 +42,48 @@ func (m Misaddressed) Selection() url.Values {
 		selection["tenant"] = m.Tenants
 	}
 	return selection
+}
+
+// Words says how many items they are, and whose.
+func (m Misaddressed) Words() string {
+	whose := "tenant " + m.Tenants[0]
+	if len(m.Tenants) > 1 {
+		whose += " and " + units.Plural(len(m.Tenants)-1, "other tenant")
+	}
+	words := fmt.Sprintf("%s of %s", units.Plural(m.Items, "item"), whose)
+	if m.Successor != "" {
+		words += ", whose customer is " + m.Successor + " now"
+	}
+	return words
+}
+
+// OfItems reports whether a problem counts items of the queue, whose groups have the advice.
+func OfItems(p problem.Case) bool { return p.Is(deliver.Queued, deliver.AlsoQueued) }
+
+// offerCustomers adds a decision for each customer that Stripe doesn't have to the problem that counts its items.
+func (db *Database) offerCustomers(ctx context.Context, o *Overview, groups []Group) {
+	group := slices.IndexFunc(groups, Group.NeedsCustomer)
+	kind := deliver.Queued
+	if group > 0 {
+		kind = deliver.AlsoQueued
+	}
+	i := slices.IndexFunc(o.Needs, func(p problem.Case) bool { return p.Is(kind) })
+	if group < 0 || i < 0 {
+		return
+	}
+	found, err := inspect.ReadMisaddressed(ctx, db, reconcile.UnknownCustomer, problem.MostDecisions)
+	if err != nil {
+		o.Needs = append(o.Needs, problem.Unchecked("The customers of rejected items", err))
+	}
+	for _, items := range found {
+		m := Misaddressed{items}
+		o.misaddressed = append(o.misaddressed, m)
+		o.Needs[i].Offer(problem.Decision{
+			Subject: problem.Subject{Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0]},
+			Text:    sanitize.Line("Stripe has dropped " + m.Words() + ". First correct the customer where it comes from, then enter it here."),
+			Args:    problem.Args{"items": m.Selection().Encode()},
+		})
+	}
 }
 
 // Command returns the command that previews sending the items to the right customer, or to … if weir knows none.

@@ -43,8 +43,8 @@ is lost, and no usage is billed twice.`,
 		kit.Inspect: {versionCommand()},
 		kit.Act:     {adoptCommand()},
 	}
+	a.Features = feature.All
 	for _, f := range feature.All() {
-		a.Features = append(a.Features, f)
 		for place, commands := range f.Commands {
 			places[place] = append(places[place], commands...)
 		}

@@ -210,7 +210,7 @@ func TestTwoWaysAreAnsweredInABrowser(t *testing.T) {
 			p.Open("http://" + address + "/queue")
 			p.Fill("Token", token)
 			p.Click("Sign in")
-			p.Wait("Meters whose events seem to be recorded twice")
+			p.Wait("The same events seem to be recorded in two")
 			if folder := os.Getenv("WEIR_TEST_SHOTS"); folder != "" {
 				p.Screenshot(filepath.Join(folder, "two-ways.png"))
 			}

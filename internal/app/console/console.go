@@ -37,7 +37,7 @@ type Console struct {
 }
 
 // Features have the pages.
-type Features = []kit.Feature
+type Features = kit.Features
 
 // menuEntry leads to a route that has a key.
 type menuEntry struct {

@@ -50,7 +50,7 @@ func TestUnreadPartIsNotTakenForNothing(t *testing.T) {
 	p := newPlant(t)
 	p.relay()
 	p.audit()
-	for path, table := range map[string]string{"/": "events", "/queue": "escaped_rows"} {
+	for path, table := range map[string]string{"/": "events", "/queue": "invoice_lines"} {
 		p.shows(path, "Nothing needs you")
 		p.db.Exec(t, `ALTER TABLE weir.`+table+` RENAME TO gone`)
 		p.get(path).has("This part couldn't be read", "can't be read in full").lacks("Nothing needs you")

@@ -91,10 +91,10 @@ func (p *plant) owed(n string) {
 }
 
 func TestWriteOffSaysWhichKindItIs(t *testing.T) {
-	for _, kind := range []string{"waived", "billed by hand"} {
+	for button, kind := range map[string]string{"waived": "waived", "settled by hand": "billed by hand"} {
 		p := newPlant(t)
 		p.owed("3")
-		of := p.get("/queue").find(`name="of" value="([^"]*)">Preview: write off as ` + kind)
+		of := p.get("/queue").find(`name="of" value="([^"]*)">Preview: write off as ` + button)
 		p.post("/decisions", "of", of).has("written off: " + kind).lacks("Say which")
 		p.post("/decisions", p.confirmation("/decisions", of)...).has("Done.", "written off: "+kind)
 		var stored bool
@@ -110,12 +110,24 @@ func TestAddressesOfFormsLeadBack(t *testing.T) {
 	s := newStripeSite(t)
 	for path, want := range map[string]string{
 		"/decisions": "/queue", "/decisions?from=queue": "/queue", "/decisions?from=controls": "/controls",
-		"/previews": "/queue", "/previews?from=controls": "/controls",
+		"/decisions/forgotten?from=controls": "/controls", "/previews": "/queue", "/previews?from=controls": "/controls",
 	} {
 		if got := s.get(path).is(http.StatusOK).Path; got != want {
 			t.Errorf("%s leads to %s, want %s", path, got, want)
 		}
 	}
+}
+
+// Back and Reload ask for the address at which a form has ended.
+func TestPreviewAndConfirmationHaveAddresses(t *testing.T) {
+	s := newStripeSite(t)
+	const pause = "do=pause&lane=stripe"
+	preview := s.post("/decisions", "of", pause)
+	token := s.get(preview.Path).has("Nothing has changed yet").find(`name="token" value="([^"]*)"`)
+	done := s.post("/decisions", "of", pause, "token", token, "reason", "maintenance")
+	s.get(done.Path).has("Done.")
+	s.get(preview.Path).has("This preview is confirmed already.").lacks("Nothing has changed yet")
+	s.counts(1, "weir.acts")
 }
 
 // On a phone: a reason outlasts the session, but stays with its decision.
@@ -147,8 +159,8 @@ func TestDecisionsInABrowser(t *testing.T) {
 	tab.Wait("Done.")
 
 	p.post("/decisions", p.confirmation("/decisions", "do=resume&lane=stripe")...).has("Done.")
-	tab.Until(`(setTimeout(() => location.reload()), true)`)
-	tab.Wait(confirmedBefore)
+	tab.Until(`(setTimeout(() => history.back()), true)`)
+	tab.Wait("This preview is confirmed already.")
 
 	tab.Open(p.url("/controls"))
 	tab.Click("Preview: pause")

@@ -31,16 +31,8 @@ SELECT id, 'stripe', CASE WHEN waits THEN 'quarantined' ELSE 'accepted' END, CAS
   FROM generate_series(1, %[1]d) id, LATERAL (SELECT id %% 100 = 0 AS waits) w;
 SELECT weir.refresh_attention()`
 
-// mostQueries returns the limit that the package comment states. Only the unfiltered queue reads the desks.
-func mostQueries(path string) int {
-	most := 10
-	if path == "/queue" {
-		for _, f := range withPages() {
-			most += len(f.Desks)
-		}
-	}
-	return most
-}
+// mostQueries is the limit that the package comment states.
+const mostQueries = 10
 
 // With WEIR_TEST_ITEMS, it also holds each page to 50 ms.
 func TestPagesAmongManyItems(t *testing.T) {
@@ -62,8 +54,8 @@ func TestPagesAmongManyItems(t *testing.T) {
 			best = min(best, ms)
 		}
 		t.Logf("%s: %d queries in %.1f ms", path, queries, best)
-		if most := mostQueries(path); queries < 2 || queries > most || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
-			t.Errorf("%s: want 2 to %d queries in 50 ms", path, most)
+		if queries < 2 || queries > mostQueries || best >= 50 && os.Getenv("WEIR_TEST_ITEMS") != "" {
+			t.Errorf("%s: want 2 to %d queries in 50 ms", path, mostQueries)
 		}
 	}
 }

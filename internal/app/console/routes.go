@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 )
 
@@ -15,13 +14,9 @@ func (c *Console) routes() []web.Route {
 		{Pattern: "/keys", Template: "keys", Read: c.keys, Scope: web.Everywhere},
 		{Pattern: "/signout", Post: c.signOut, Scope: web.Everywhere},
 	}
-	var desks []kit.Desk
-	for _, f := range c.features {
-		desks = append(desks, f.Desks...)
-	}
-	for _, f := range c.features {
+	for _, f := range c.features() {
 		if f.Pages != nil {
-			all = append(all, f.Pages(c.Site, desks)...)
+			all = append(all, f.Pages(c.Site, c.features)...)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b web.Route) int { return a.Rank - b.Rank })

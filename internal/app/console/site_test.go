@@ -22,6 +22,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/feature/items"
 	"github.com/weir-relay/weir/internal/app/feature/status"
 	"github.com/weir-relay/weir/internal/app/feature/usage"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/redact"
@@ -46,8 +47,8 @@ const (
 )
 
 // withPages returns the features that have pages. Package feature can't be imported: the demo runs a console.
-func withPages() Features {
-	return Features{bills.Feature(), items.Feature(), status.Feature(), usage.Feature()}
+func withPages() []kit.Feature {
+	return []kit.Feature{bills.Feature(), items.Feature(), status.Feature(), usage.Feature()}
 }
 
 // site is a console on a real database.
@@ -95,7 +96,7 @@ func siteOn(t *testing.T, url, yaml string, sets ...string) *site {
 		t.Fatal(err)
 	}
 	s := &site{t: t, log: &logBuffer{}, header: http.Header{"Authorization": {"Bearer " + operatorToken}}}
-	if s.console, err = New(t.Context(), Config{Settings: settings, Version: "1.0.0", Features: withPages(), Logger: slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
+	if s.console, err = New(t.Context(), Config{Settings: settings, Version: "1.0.0", Features: withPages, Logger: slog.New(slog.NewTextHandler(s.log, nil))}); err != nil {
 		t.Fatal(err)
 	}
 	s.console.Interval = 300 * time.Millisecond

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/console/component"
+	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
@@ -98,7 +99,7 @@ func (c *Console) parse() (map[string]*template.Template, error) {
 // sources returns the templates of the console and its features, by the names of their files.
 func (c *Console) sources() map[string]string {
 	all := map[string]string{}
-	for _, f := range append(Features{{Templates: templateFiles}}, c.features...) {
+	for _, f := range append([]kit.Feature{{Templates: templateFiles}}, c.features()...) {
 		files, _ := f.Templates.ReadDir("templates") // a feature need not have any
 		for _, file := range files {
 			source, _ := f.Templates.ReadFile("templates/" + file.Name()) // it is embedded

@@ -44,7 +44,7 @@ func TestNoAttributeOfAComponentIsIgnored(t *testing.T) {
 	if want := []string{`levl="bad"`, "narrow"}; !slices.Equal(got, want) {
 		t.Fatalf("found %q in the example, want %q", got, want)
 	}
-	for name, source := range (&Console{features: withPages()}).sources() {
+	for name, source := range (&Console{features: withPages}).sources() {
 		for _, attribute := range ignoredAttributes(t, source) {
 			t.Errorf("%s: the attribute %s has no effect: is it misspelt?", name, attribute)
 		}
@@ -52,7 +52,7 @@ func TestNoAttributeOfAComponentIsIgnored(t *testing.T) {
 }
 
 func TestHelpListsTheKeysOfTheMenu(t *testing.T) {
-	c := &Console{Site: &web.Site{}, features: withPages()}
+	c := &Console{Site: &web.Site{}, features: withPages}
 	c.mount(web.EachDatabase)
 	var keys []string
 	for _, entry := range c.menu {

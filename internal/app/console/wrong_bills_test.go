@@ -35,7 +35,7 @@ func TestQueueSendsTheItemsOfAnUnknownCustomerToAnother(t *testing.T) {
 		p.ok(err)
 	}
 	p.get("/queue").has("2 items of tenant a, whose customer is cus_a now", "1 item of tenant b")
-	p.decide("send to this customer", "a cus_a 2", "asks", "customer", "value", "cus_a")
+	p.decide("send to this customer", "a cus_a 2", "value", "cus_a")
 	p.get("/queue").has("1 item of tenant b").lacks("of tenant a")
 }
 

@@ -36,7 +36,7 @@ type App struct {
 	env            []string
 	args           []string        // the command line
 	Types          []exporter.Type // that lanes can have
-	Features       []Feature
+	Features       Features
 	UseLog         func(*slog.Logger) // gets the logger of the settings once they are loaded; may be nil
 
 	// OutliveTerminal is for a command that must clean up. After the call, output that nobody reads doesn't end the

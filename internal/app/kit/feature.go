@@ -14,13 +14,15 @@ import (
 // Feature is a part of weir that package feature lists.
 type Feature struct {
 	Commands Commands
-	Desks    []Desk
 
-	// Pages returns its routes in a console. It gets the desks of all features.
-	Pages func(*web.Site, []Desk) []web.Route
+	// Pages returns its routes in a console. It gets all features, whose commands the buttons run.
+	Pages func(*web.Site, Features) []web.Route
 	// Templates has a folder templates, with a file for each page. Their names are unique among all features.
 	Templates embed.FS
 }
+
+// Features returns all features. Commands hold the values of their flags, so each call makes new ones.
+type Features func() []Feature
 
 // Commands holds commands by their place in weir help.
 type Commands map[string][]*Command

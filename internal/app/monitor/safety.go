@@ -27,6 +27,9 @@ type Safety struct {
 	Unplaced int64      `json:"unplaced"`           // counted rows of usage that no window has; negative if windows have too many
 	// UsageAudited reports that raw usage was audited in those 26 hours.
 	UsageAudited bool `json:"usage_audited"`
+	// Inspected is when the relays' latest look for Problems began, and Acted when a person last confirmed an action.
+	Inspected time.Time `json:"inspected,omitzero"`
+	Acted     time.Time `json:"acted,omitzero"`
 	// Accepted is when the first item of any lane was accepted that no provider's sum has confirmed, or nil. If
 	// the relays only send messages, it is the first one after the latest removed message, if there is any.
 	Accepted *time.Time `json:"first_accepted"`
@@ -88,6 +91,8 @@ SELECT (SELECT at FROM latest) AS audited,
        EXISTS (SELECT FROM audits WHERE kind = 'usage') AS usage_audited,
        (SELECT result::jsonb FROM audits WHERE kind = 'problems' AND next_at > now() - interval '2 minutes')
        || coalesce((SELECT result::jsonb FROM audits WHERE kind = 'meters' AND next_at > now() - interval '20 minutes'), '[]') AS problems,
+       (SELECT at FROM audits WHERE kind = 'problems') AS inspected,
+       (SELECT at FROM weir.acts ORDER BY id DESC LIMIT 1) AS acted,
        ` + firstAcceptedSQL + ` AS first_accepted,
        ARRAY(SELECT p.item_id
                FROM resent p

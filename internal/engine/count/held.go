@@ -25,15 +25,27 @@ type Hold struct {
 // holds are the declared ones, by their codes.
 var holds = map[string]*Hold{}
 
-func declareHold(code, title, cause, fix string) *Hold {
-	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause})
+// The answers to held usage.
+var (
+	writeOff   = &problem.Answer{Verb: "write off", Command: "usage write-off"}
+	sameEvents = &problem.Answer{Verb: "bill once", Command: "usage settle --why " + TwoWays + " --events same",
+		Title: "These are the same events", Effect: "weir drops the copies, takes back those that it has sent, and bills all other usage."}
+	differentEvents = &problem.Answer{Verb: "bill both", Command: "usage settle --why " + TwoWays + " --events different",
+		Title: "These are different events", Effect: "weir bills both ways, and never asks again for this meter."}
+)
+
+func declareHold(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
+	if strings.Contains(fix, "`weir "+writeOff.Command) { // a button does only what the advice names
+		answers = append(answers, writeOff)
+	}
+	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause, Answers: answers})
 	holds[code] = &Hold{Kind: kind, Fix: fix}
 	return holds[code]
 }
 
 // waivable is declareHold for usage that a person may also give up.
-func waivable(code, title, cause, fix string) *Hold {
-	h := declareHold(code, title, cause, fix)
+func waivable(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
+	h := declareHold(code, title, cause, fix, append(answers, writeOff)...)
 	h.offersWriteOff = true
 	return h
 }
@@ -94,6 +106,8 @@ type HeldShare struct {
 	Tenant string `json:"tenant"`
 	Amount string `json:"amount"` // "" if it isn't known
 	Rows   int64  `json:"rows"`
+	// Decidable reports that a write-off would select some of it.
+	Decidable bool `json:"decidable"`
 }
 
 // HeldSQL reads the 20 meters and reasons that have waited longest, as HeldUsage in JSON. $1 may lower that
@@ -105,7 +119,8 @@ SELECT json_agg(h ORDER BY since, meter)
           FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
                        trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
                        NULL::text AS lane, NULL::text AS customer,
-                       json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows)) AS shares,
+                       json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows,
+                                                  'decidable', decidable) ORDER BY since, tenant_key) AS shares,
                        sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
                   FROM (` + unbilled.HeldSQL + `) w
                  GROUP BY 1, 2, 3
@@ -184,5 +199,22 @@ func heldCase(held []HeldUsage, known []problem.Case, noCustomers string) proble
 	c.Amount = first.Amount
 	c.Since = &since
 	c.By = &closes
+	for _, h := range held {
+		h.offer(&c)
+	}
 	return c
+}
+
+// offer adds the decisions about a meter's usage to its case: one about its two ways, or else one for each tenant.
+func (h HeldUsage) offer(c *problem.Case) {
+	if h.Reason == TwoWays {
+		c.Offer(problem.Decision{Subject: problem.Subject{Meter: h.Meter}, Amount: h.Amount, Args: problem.Args{"meter": h.Meter}})
+		return
+	}
+	for _, s := range h.Shares {
+		if s.Decidable {
+			args := problem.Args{"tenant": s.Tenant, "meter": h.Meter, "held": h.Reason}
+			c.Offer(problem.Decision{Subject: problem.Subject{Tenant: s.Tenant, Meter: h.Meter}, Amount: s.Amount, Args: args})
+		}
+	}
 }

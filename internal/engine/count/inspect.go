@@ -176,10 +176,15 @@ func (in Inspector) addDrift(ctx context.Context, cases *problem.Found, p report
 	}
 	var escapes []unbilled.Escapes
 	if len(p.Drift) > 0 && readable {
-		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them, and the queue shows the error
+		escapes, _ = unbilled.ReadEscapes(ctx, in.DB) // the problem stands without them
 	}
 	for _, drift := range p.Drift {
 		found := cases.Add(unbilled.Drift, report.MendDrift, "%s", drift)
+		for _, e := range escapes {
+			if e.Source == sources[drift] {
+				e.Offer(found)
+			}
+		}
 		i := slices.IndexFunc(escapes, func(e unbilled.Escapes) bool {
 			return e.Source == sources[drift] && len(e.Shares) > 0 && e.Shares[0].Tenant != ""
 		})

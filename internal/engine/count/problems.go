@@ -1,6 +1,9 @@
 package count
 
-import "github.com/weir-relay/weir/internal/core/problem"
+import (
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
+)
 
 var (
 	ofUsage      = problem.Topic{Check: "usage"}
@@ -107,7 +110,7 @@ var (
 	HeldNoCustomer = waivable("held.no_customer", "The tenant has no customer in the meter's lane",
 		"Nobody has said which customer the tenant is, or that it is free.",
 		"Give the tenant a row in what `usage.customers_query` or `usage.customers_from` reads. Without those "+
-			"settings, insert it into `weir.customers`, with the meter's lane as `exporter`.")
+			"settings, insert it into `weir.customers`, with the meter's lane as `exporter`.", unbilled.SetCustomer)
 	_ = declareHold("held.max_series", "Too many combinations of dimensions",
 		"A tenant's window has more series than the meter's `max_series`.",
 		"Stripe takes 100 for a customer and meter: use fewer dimensions, "+billWrittenOff+" For other "+
@@ -139,7 +142,7 @@ var (
 			"write-off`, and then bill by hand only what the item lacks, unless somebody has done so.")
 	HeldTwoWays = declareHold("held.two_ways", "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table",
 		"The application has changed its way in, and the old one still runs.",
-		mendTwoWays)
+		mendTwoWays, sameEvents, differentEvents)
 	_ = declareHold("held.reported_before", "Another job may have reported the rows that `since` bills, and the provider's sums can't show that",
 		"The meter's `since` reaches back to before weir billed it.",
 		mendReportedBefore)

@@ -109,9 +109,9 @@ var (
 
 // Items.
 var (
-	Queued = problem.Queue.Declare(kind{Code: "reason.items", Severity: ticket, Money: true,
+	Queued = problem.Queue.Declare(kind{Code: "reason.items", Severity: ticket, Money: true, Answers: []*problem.Answer{ChangeCustomer},
 		Title: "Items wait for a person", Cause: "They are rejected or quarantined, or uncertain, which pages. This is the largest group."})
-	AlsoQueued = problem.Queue.Declare(kind{Code: "queue.items", Severity: ticket, Money: true,
+	AlsoQueued = problem.Queue.Declare(kind{Code: "queue.items", Severity: ticket, Money: true, Answers: []*problem.Answer{ChangeCustomer},
 		Title: "More items wait for a person", Cause: "These are the other groups of the queue."})
 	Unstaged = problem.Audits.Declare(kind{Code: "lost.unstaged", Severity: page,
 		Title: "Rows of the outbox have no state", Cause: "The outbox's triggers didn't run for them."})
@@ -153,3 +153,7 @@ var (
 var Setup = problem.Declare(kind{Code: "setup.*", Severity: ticket,
 	Title: "A check of the set-up has found something",
 	Cause: "The server, a role, the schema or a destination isn't as weir needs it. Only `weir doctor` has these codes."})
+
+// ChangeCustomer sends the items of a customer that Stripe doesn't have to the right one. That takes many transactions,
+// so it has no Apply: the console runs a part of weir replace.
+var ChangeCustomer = &problem.Answer{Verb: "send to this customer", Name: "change customer", Asks: "customer"}

@@ -1,12 +1,17 @@
 package unbilled
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,13 +19,7 @@ import (
 type Escapes struct {
 	Source, What string
 	IDs          []int64
-	Shares       []Difference // the largest first
-}
-
-// Difference is what billing them adds for one tenant.
-type Difference struct {
-	Tenant, Meter string
-	Amount        string // "" if it isn't a sum or a count, or a row has no tenant or value
+	Shares       []problem.Share // what billing them adds, the largest first
 }
 
 const mostNotes = 5000
@@ -67,8 +66,36 @@ func (e Escapes) Parts() (parts []Part) {
 	return parts
 }
 
-// Settle removes the notes, and with bill records their usage.
-func (e Escapes) Settle(ctx context.Context, tx pgx.Tx, bill bool) error {
-	_, err := tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, bill)
-	return err
+// Offer adds the decision about them to their case. They can be billed only if all amounts are known.
+func (e Escapes) Offer(c *problem.Case) {
+	d := problem.Decision{Args: problem.Args{"source": e.Source, "what": e.What}}
+	d.Text = sanitize.Line(e.Words() + ": " + Add(e.Parts()).Whose())
+	if len(e.Shares) == 0 || slices.ContainsFunc(e.Shares, func(s problem.Share) bool { return s.Amount == "" }) {
+		c.Offer(d, dismissEscapes)
+	} else {
+		c.Offer(d)
+	}
+}
+
+var (
+	billEscapes = &problem.Answer{Verb: "bill the difference", Name: "bill escaped rows", Apply: settleEscapes("billed"),
+		Title:  "Bill these rows as they are now",
+		Effect: "weir records the difference to what it has counted, at each row's time. Your table stays as it is."}
+	dismissEscapes = &problem.Answer{Verb: "dismiss", Name: "dismiss escaped rows", Apply: settleEscapes("dismissed"),
+		Title:  "Leave the bill as it is",
+		Effect: "weir forgets these writes, and bills only what it has counted. This can't be undone."}
+)
+
+// settleEscapes returns a function that removes the notes, and records their usage if that is to be billed.
+func settleEscapes(outcome string) func(context.Context, pgx.Tx, problem.Args) (problem.Settled, error) {
+	return func(ctx context.Context, tx pgx.Tx, args problem.Args) (problem.Settled, error) {
+		found, err := ReadEscapes(ctx, tx)
+		i := slices.IndexFunc(found, func(e Escapes) bool { return e.Source == args["source"] && e.What == args["what"] })
+		if i < 0 {
+			return problem.Settled{}, cmp.Or(err, errors.New("no such rows are left"))
+		}
+		e := found[i]
+		_, err = tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, outcome == "billed")
+		return problem.Settled{Outcome: outcome, Rows: int64(len(e.IDs)), Shares: e.Shares}, err
+	}
 }

@@ -1,21 +1,16 @@
 package unbilled
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/machine"
 )
-
-// Held is a tenant's usage of a meter that waits for a decision.
-type Held struct {
-	Tenant, Meter, Lane, Reason, Amount string
-	// RowLane is the lane in which the tenant has a customer, if it has no row for its meter's lane.
-	RowLane string
-}
 
 // MostWindowsSQL limits the held windows that are read, and likewise the rows of weir.strays.
 const MostWindowsSQL = "50000"
@@ -48,20 +43,15 @@ SELECT tenant_key, meter, held, count(*) AS windows, sum(rows) AS rows, min(from
           LIMIT ` + MostWindowsSQL + `)) h
  GROUP BY tenant_key, meter, held`
 
-const decidableSQL = `
-WITH asked (tenant) AS (SELECT $1::text)
-SELECT tenant_key, meter,
-       coalesce((SELECT exporter FROM weir.meters m WHERE m.meter = h.meter ORDER BY valid_from DESC LIMIT 1), ''),
-       held, coalesce(trim_scale(amount)::text, ''), row_lane
+// withoutCustomerSQL returns the usage of the tenant $1 that waits for a customer in the lane of the meter $2.
+const withoutCustomerSQL = `
+WITH asked (tenant) AS (SELECT $1::text),
+     lanes AS (SELECT DISTINCT ON (meter) meter, exporter FROM weir.meters ORDER BY meter, valid_from DESC)
+SELECT exporter, meter, coalesce(trim_scale(amount)::text, ''), windows
   FROM (` + HeldSQL + `) h
- WHERE decidable
- ORDER BY since, tenant_key, meter, held
- LIMIT $2`
-
-// ReadHeld returns the usage that has waited longest, of one tenant or of all.
-func ReadHeld(ctx context.Context, db machine.DB, tenant string, limit int) ([]Held, error) {
-	return fetch.Structs[Held](ctx, db, "read held usage", decidableSQL, tenant, limit)
-}
+  JOIN lanes USING (meter)
+ WHERE held = 'no_customer' AND exporter = (SELECT exporter FROM lanes WHERE meter = $2)
+ ORDER BY meter`
 
 // setCustomerSQL says that the usage is owed if no subscription is known for it. Otherwise a mistyped customer would
 // make it free, in a lane that has free tenants.
@@ -71,11 +61,31 @@ VALUES ($1, $2, $3, nullif(EXISTS (SELECT FROM weir.payers WHERE exporter = $2 A
                            AND NOT EXISTS (SELECT FROM weir.periods WHERE customer = $3 AND exporter = $2), false))
     ON CONFLICT DO NOTHING`
 
-// SetCustomer gives a tenant its first customer in a lane.
-func SetCustomer(ctx context.Context, tx pgx.Tx, tenant, lane, customer string) error {
-	tag, err := tx.Exec(ctx, setCustomerSQL, tenant, lane, customer)
-	if err == nil && tag.RowsAffected() == 0 {
-		return errors.New("the tenant already has a row in weir.customers")
+// SetCustomer gives a tenant its first customer in the lane of a meter.
+var SetCustomer = &problem.Answer{Verb: "set customer", Name: "set customer", Asks: "customer", Apply: setCustomer,
+	Title:  "Bill this tenant's usage to a customer",
+	Effect: "weir adds a row to weir.customers. It holds for the usage that waits, and for all that follows."}
+
+func setCustomer(ctx context.Context, tx pgx.Tx, args problem.Args) (problem.Settled, error) {
+	settled := problem.Settled{Outcome: "billed"}
+	if n := utf8.RuneCountInString(args["customer"]); args["tenant"] == "" || n < 1 || n > 100 {
+		return settled, errors.New("enter the customer's id at the provider, of up to 100 characters")
 	}
-	return err
+	var lane string
+	var windows int64
+	share := problem.Share{Tenant: args["tenant"]}
+	rows := fetch.Rows(ctx, tx, "read held usage", withoutCustomerSQL, share.Tenant, args["meter"])
+	err := rows.Each([]any{&lane, &share.Meter, &share.Amount, &windows}, func() error {
+		settled.Shares = append(settled.Shares, share)
+		settled.Rows += windows
+		return nil
+	})
+	if err != nil || settled.Rows == 0 {
+		return settled, cmp.Or(err, errors.New("no usage of this tenant waits for a customer"))
+	}
+	tag, err := tx.Exec(ctx, setCustomerSQL, share.Tenant, lane, args["customer"])
+	if err == nil && tag.RowsAffected() == 0 {
+		err = errors.New("the tenant already has a row in weir.customers")
+	}
+	return settled, err
 }

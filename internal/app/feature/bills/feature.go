@@ -8,7 +8,6 @@ func Feature() kit.Feature {
 	return kit.Feature{
 		Pages:     pages,
 		Templates: templates,
-		Desks:     []kit.Desk{desk()},
 		Commands: kit.Commands{
 			kit.Inspect: {explainCommand(), invoicesCommand()},
 			kit.Act:     {reconcileCommand()},

@@ -14,14 +14,12 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
 const periodBound = "2006-01-02T15:04Z"
@@ -92,7 +90,7 @@ func printLate(w kit.Text, lines []LateLine) {
 	for _, l := range lines {
 		var why []string
 		for _, c := range l.Causes {
-			why = append(why, causeText(c))
+			why = append(why, c.Words())
 		}
 		if !l.Carried.IsZero() {
 			why = append(why, l.Carried.String()+" carried forward")
@@ -268,26 +266,6 @@ func customerText(l *feeds.Line) string {
 		return l.Customer
 	}
 	return l.Customer + " (" + l.Aliases[0] + ")"
-}
-
-// causeText returns a cause in words, such as "7 still unsent (1 item: 42)". Its sign is that of the usage.
-func causeText(c verdict.Cause) string {
-	text := c.Quantity.Neg().String() + " " + c.Why
-	if c.Possible {
-		text = "up to " + text
-	}
-	if c.Items == 0 {
-		return text
-	}
-	var names []string
-	for i, id := range c.Examples {
-		names = append(names, strings.TrimPrefix(fmt.Sprint(c.DatabaseOf(i), "/", id), "/"))
-	}
-	ids := strings.Join(names, " ")
-	if c.Items > len(c.Examples) {
-		ids += " …"
-	}
-	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
 }
 
 // LateLine is a line, or usage without one, whose difference waits for a person.

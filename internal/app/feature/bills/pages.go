@@ -17,7 +17,7 @@ type site struct {
 	exporting chan struct{} // is full while events are exported
 }
 
-func pages(s *web.Site, _ []kit.Desk) []web.Route {
+func pages(s *web.Site, _ kit.Features) []web.Route {
 	c := &site{Site: s, exporting: make(chan struct{}, 1)}
 	return []web.Route{
 		{Pattern: "/customer", Menu: "Customers", Key: "c", Rank: 20, Billing: true, Template: "customer", Read: c.customer,

@@ -10,7 +10,7 @@ import (
 
 // Feature returns its commands and pages.
 func Feature() kit.Feature {
-	return kit.Feature{Pages: pages, Templates: templates, Desks: []kit.Desk{unknownCustomerDesk()}, Commands: kit.Commands{
+	return kit.Feature{Pages: pages, Templates: templates, Commands: kit.Commands{
 		kit.Inspect: {queueCommand(), listCommand(), showCommand(), operationsCommand()},
 		kit.Act: slices.Concat(
 			[]*kit.Command{pauseCommand(), resumeCommand(), retryCommand(), replayCommand()},

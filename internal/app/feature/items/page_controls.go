@@ -4,19 +4,19 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/purpose"
 )
 
-// laneButtons are the commands that the page of controls runs, by their names in the record.
-var laneButtons = map[string]kit.Button{
-	"pause":  {Verb: "pause the lane", New: pauseCommand},
-	"resume": {Verb: "resume the lane", New: resumeCommand},
+// laneButtons are the commands that the page of controls runs, by their keys.
+var laneButtons = map[string]*problem.Answer{
+	"pause":  {Verb: "pause the lane", Command: "pause"},
+	"resume": {Verb: "resume the lane", Command: "resume"},
 }
 
 // controlsPage lets a person pause, resume and retry a lane, and replay its messages.

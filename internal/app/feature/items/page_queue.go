@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/action"
@@ -20,7 +19,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
 
-// queuePage shows the items that need a person.
+// queuePage shows the cases and the items that need a person.
 type queuePage struct {
 	*admin.Waiting
 	Title   string
@@ -28,12 +27,12 @@ type queuePage struct {
 	Now     time.Time
 	LastAct *action.Act // if nothing waits
 
-	Needs    []problem.Case // those that the title and the badge count, less those that a desk describes
+	Kinds    []kindOfCases // those that the title and the badge count, but for OfItems
+	OfItems  []problem.Case
 	NeedsErr error
 	Usage    bool // some isn't billed, and is no item
 	Unbilled unbilled.Usage
 	ReadOnly bool
-	Desks    []deskPart
 
 	Filter  url.Values // without the position in the list
 	Words   string     // the same for people
@@ -75,9 +74,6 @@ func (c *site) queue(r *http.Request) (*web.View, error) {
 	if web.IsLive(r) {
 		p.Fresh = p.Matched - seen
 		return v, nil
-	}
-	if len(p.Filter) == 0 {
-		p.Desks = c.readDesks(ctx)
 	}
 	if err := p.read(r, c.Site); err != nil {
 		return nil, err
@@ -130,27 +126,65 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 	p.Fate = admin.Fate(o.Outstanding())
 	p.Unbilled = o.Usage
 	p.Usage = len(o.Usage.BesidesQueue()) > 0
-	p.Needs = o.Needy()
 	p.NeedsErr = o.Err()
-	var failed []error
-	for _, d := range p.Desks {
-		failed = append(failed, d.Err)
-		p.Usage = p.Usage || len(d.Rows) > 0
+	p.Title = o.Needed()
+	for _, need := range o.Needy() {
+		if admin.OfItems(need) {
+			p.OfItems = append(p.OfItems, need)
+			continue
+		}
+		title := need.Kind().Title
+		i := slices.IndexFunc(p.Kinds, func(k kindOfCases) bool { return k.Title == title })
+		if i < 0 {
+			i = len(p.Kinds)
+			p.Kinds = append(p.Kinds, kindOfCases{Title: title})
+		}
+		p.Kinds[i].Cases = append(p.Kinds[i].Cases, need)
 	}
-	p.Title = o.Needed(failed...)
-	if p.Usage && len(p.Needs) == 0 { // the overview learns of it with the relays' next check
-		p.Title = "Some usage needs you."
-	}
-	p.Needs = slices.DeleteFunc(p.Needs, p.isOnDesk)
 	return o.QueueErr
 }
 
-// isOnDesk reports whether a desk's cases say all that a problem does. One without a meter has no case.
-func (p *queuePage) isOnDesk(problem problem.Case) bool {
-	return problem.Meter != "" && slices.ContainsFunc(p.Desks, func(d deskPart) bool {
-		return !d.Full() && slices.ContainsFunc(d.Rows, func(c kit.Case) bool { return c.Replaces == problem.Code })
-	})
+// kindOfCases are the cases that have one title, the most urgent first.
+type kindOfCases struct {
+	Title string
+	Cases []problem.Case
 }
+
+// shownCase is a case with the buttons of its decisions.
+type shownCase struct {
+	problem.Case
+	ShowsFix  bool
+	Decisions []shownDecision
+	FormToken string
+}
+
+type shownDecision struct {
+	problem.Decision
+	Buttons []button
+}
+
+type button struct {
+	*problem.Answer
+	Of string // see formOf
+}
+
+// Show prepares a case for the template. The step for items is in the table of their reasons.
+func (p *queuePage) Show(c problem.Case) shownCase {
+	shown := shownCase{Case: c, ShowsFix: !admin.OfItems(c), FormToken: p.FormToken}
+	for _, d := range c.Decisions {
+		var buttons []button
+		for _, key := range d.Answers {
+			if answer := problem.AnswerOf(key); answer != nil && !p.ReadOnly {
+				buttons = append(buttons, button{Answer: answer, Of: formOf(answer, d.Args)})
+			}
+		}
+		shown.Decisions = append(shown.Decisions, shownDecision{Decision: d, Buttons: buttons})
+	}
+	return shown
+}
+
+// Full reports whether the case may have more decisions.
+func (c shownCase) Full() bool { return len(c.Decisions) >= problem.MostDecisions }
 
 func (p *queuePage) Gone() int64 { return -p.Fresh }
 

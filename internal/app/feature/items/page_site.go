@@ -8,5 +8,5 @@ import (
 // site reads the feature's pages.
 type site struct {
 	*web.Site
-	desks []kit.Desk
+	features kit.Features
 }

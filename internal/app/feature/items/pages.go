@@ -10,8 +10,8 @@ import (
 //go:embed templates
 var templates embed.FS
 
-func pages(s *web.Site, desks []kit.Desk) []web.Route {
-	c := &site{Site: s, desks: desks}
+func pages(s *web.Site, features kit.Features) []web.Route {
+	c := &site{Site: s, features: features}
 	anyFilter := []string{"*"} // admin.ParseFilter checks them: it knows those of weir list
 	actParameters := []string{"actor", "item", "before"}
 	return []web.Route{
@@ -20,6 +20,7 @@ func pages(s *web.Site, desks []kit.Desk) []web.Route {
 		{Pattern: "/queue.ndjson", Read: c.queueFile, Parameters: anyFilter},
 		{Pattern: "/controls", Menu: "Controls", Key: "p", Rank: 45, Template: "controls", Read: c.controls},
 		{Pattern: "/decisions", Post: c.decide, Read: c.backToButton, Parameters: []string{"from"}},
+		{Pattern: "/decisions/{name}", Template: "decision", Read: c.decision, Parameters: []string{"from"}},
 		{Pattern: "/previews", Post: c.askForPreview, Read: c.backToButton, Parameters: []string{"from"}},
 		{Pattern: "/previewing/{name}", Menu: "Queue", Template: "previewing", Read: c.previewing},
 		{Pattern: "/previews/{token}", Read: c.preview, Post: c.confirm, Role: web.RoleOperate},

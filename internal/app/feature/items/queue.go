@@ -70,7 +70,6 @@ func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 	for _, note := range tableNotes {
 		w.Say("%s", note)
 	}
-	w.Unbilled(q.Usage, kit.MostCases)
 	for _, p := range q.Problems {
 		w.Say("\n%s: %s\n  %s", p.Code, p.Text, p.More())
 	}
@@ -84,7 +83,11 @@ func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 			}
 		}
 	}
+	w.Unbilled(q.Usage, mostTenants)
 }
+
+// mostTenants is how many of each reason the text names.
+const mostTenants = 50
 
 // elsewhere returns the sentence that keeps an empty queue from being taken for an all-clear, or "".
 func elsewhere(others []problem.Case) string {
@@ -127,6 +130,6 @@ func printMisaddressed(w kit.Text, all []admin.Misaddressed) {
 		if m.Successor == "" && len(m.Tenants) > 1 {
 			hint += " Add --tenant unless all have the same customer."
 		}
-		w.Say("  %s has %s.%s\n  %s", m.Customer, misaddressedWords(m), hint, m.Command())
+		w.Say("  %s has %s.%s\n  %s", m.Customer, m.Words(), hint, m.Command())
 	}
 }

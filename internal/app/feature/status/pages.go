@@ -16,7 +16,7 @@ type site struct {
 	watched []*database
 }
 
-func pages(s *web.Site, _ []kit.Desk) []web.Route {
+func pages(s *web.Site, _ kit.Features) []web.Route {
 	c := &site{Site: s}
 	for _, d := range s.Databases {
 		c.watched = append(c.watched, &database{Site: d})

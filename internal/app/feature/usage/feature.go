@@ -7,8 +7,7 @@ import (
 
 // Feature returns its commands and pages.
 func Feature() kit.Feature {
-	desks := []kit.Desk{heldDesk(), waitingDesk(), escapedDesk(), overlapsDesk(), twoWaysDesk()}
-	return kit.Feature{Pages: pages, Templates: templates, Desks: desks, Commands: kit.Commands{
+	return kit.Feature{Pages: pages, Templates: templates, Commands: kit.Commands{
 		kit.Usage: {
 			statusCommand(), auditCommand(), seriesCommand(), explainCommand(), metersCommand(), modeCommand(),
 			attachCommand(), detachCommand(), flushCommand(), correctCommand(), writeOffCommand(), endLevelsCommand(),

@@ -15,7 +15,7 @@ type site struct {
 	*web.Site
 }
 
-func pages(s *web.Site, _ []kit.Desk) []web.Route {
+func pages(s *web.Site, _ kit.Features) []web.Route {
 	c := &site{Site: s}
 	usageParameters := []string{"span", "from", "tenant", "dim.*"}
 	return []web.Route{

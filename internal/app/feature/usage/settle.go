@@ -3,13 +3,10 @@ package usage
 import (
 	"cmp"
 	"context"
-	"maps"
-	"net/url"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
@@ -121,54 +118,4 @@ func printConsequence(w kit.Text, b follow.Backlog, dismiss, done bool) {
 	default:
 		say("If the usage is owed, don't dismiss it yet. " + b.Advice())
 	}
-}
-
-func waitingDesk() kit.Desk {
-	return kit.Desk{
-		Title: "Unbilled usage of followed tables",
-		Cases: waitingCases,
-		Commands: map[string]kit.Button{
-			"usage settle":          settleButton("bill", "Bill this usage"),
-			"dismiss waiting usage": settleButton("dismiss", "Discard this usage for good"),
-		},
-	}
-}
-
-func waitingCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
-	backlogs, err := db.Settings.Usage.Followed().Backlogs(ctx, db)
-	for _, b := range backlogs {
-		if !b.SetAside() || b.OnlyFree() {
-			continue
-		}
-		for _, part := range b.Decisions() {
-			all = append(all, waitingCase(part))
-		}
-	}
-	return all, err
-}
-
-func waitingCase(b follow.Backlog) kit.Case {
-	c := kit.Case{Replaces: b.Problem().Code, Usage: b.Usage(), Why: b.Why() + ".", Advice: b.Advice()}
-	if b.AwaitsRepair() { // the only button would throw good usage away
-		return c
-	}
-	flags := url.Values{"table": {b.Source}, "why": {b.Reason}, "cause": {b.Cause}}
-	if b.Billable() {
-		c.Choices = append(c.Choices, kit.Choice{Command: "usage settle", Flags: flags})
-	}
-	flags = maps.Clone(flags)
-	flags.Set("dismiss", "true")
-	c.Choices = append(c.Choices, kit.Choice{Command: "dismiss waiting usage", Flags: flags})
-	c.Advice += " Dismissing " + b.Loss() + "."
-	return c
-}
-
-// settleButton returns weir usage settle under a title that names one of its two choices.
-func settleButton(verb, title string) kit.Button {
-	return kit.Button{Verb: verb, New: func() *kit.Command {
-		c := settleCommand()
-		c.Short = title
-		c.Long = "Your table stays as it is. This can't be undone."
-		return c
-	}}
 }

@@ -2,15 +2,12 @@ package usage
 
 import (
 	"context"
-	"net/url"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
@@ -69,35 +66,4 @@ func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, a
 		return nil
 	}
 	return action.Inputf("there is no such warning: weir doctor names --customer if there is one")
-}
-
-func overlapsDesk() kit.Desk {
-	dismiss := func() *kit.Command {
-		c := settleCommand()
-		c.Short = "Dismiss the warning of two subscriptions"
-		c.Long = "Relays send what they hold, and each price bills all of the usage."
-		return c
-	}
-	return kit.Desk{
-		Title:    "Customers with two subscriptions or prices on a meter",
-		Cases:    overlapCases,
-		Commands: map[string]kit.Button{"dismiss warning": {Verb: "dismiss", New: dismiss}},
-	}
-}
-
-func overlapCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
-	overlaps, err := openOverlaps(ctx, db)
-	overlaps = slices.DeleteFunc(overlaps, func(o laneOverlap) bool { return !o.NeedsAnswer() })
-	for _, o := range overlaps[:min(len(overlaps), kit.MostCases)] {
-		p := payers.DoubledWarning(o.lane, o.Overlap)
-		flags := url.Values{"why": {payers.TwoSubscriptions}, "customer": {o.Customer}, "dismiss": {"true"}}
-		all = append(all, kit.Case{
-			Subject:  problem.Subject{Lane: o.lane, Customer: o.Customer, Meter: p.Meter},
-			Why:      "The " + p.Text + ".",
-			Advice:   "To bill it once, " + payers.DoubledRemedy(o.Overlap) + ". If both are intended, dismiss the warning.",
-			Choices:  []kit.Choice{{Command: "dismiss warning", Flags: flags}},
-			Replaces: p.Code,
-		})
-	}
-	return all, err
 }

@@ -2,15 +2,12 @@ package usage
 
 import (
 	"context"
-	"net/url"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
@@ -74,44 +71,4 @@ func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error 
 	}
 	a.Conclude(w, "These events are billed once.")
 	return nil
-}
-
-func twoWaysDesk() kit.Desk {
-	button := func(verb, title, effect string) kit.Button {
-		return kit.Button{Verb: verb, New: func() *kit.Command {
-			c := settleCommand()
-			c.Short = title
-			c.Long = effect
-			return c
-		}}
-	}
-	return kit.Desk{
-		Title: "Meters whose events seem to be recorded twice",
-		Cases: twoWaysCases,
-		Commands: map[string]kit.Button{
-			"bill events once": button("bill once", "These are the same events",
-				"weir drops the copies, takes back those that it has sent, and bills all other usage."),
-			"bill both ways": button("bill both", "These are different events",
-				"weir bills both ways, and never asks again for this meter."),
-		},
-	}
-}
-
-func twoWaysCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
-	meters, err := count.MetersWithTwoWays(ctx, db)
-	for _, meter := range meters[:min(len(meters), kit.MostCases)] {
-		flags := func(events string) url.Values {
-			return url.Values{"why": {count.TwoWays}, "meter": {meter}, "events": {events}}
-		}
-		all = append(all, kit.Case{
-			Subject: problem.Subject{Meter: meter},
-			Why:     count.HeldTwoWays.Title + ".",
-			Advice:  "If they are the same events, stop one of the two ways, and then bill them once. If they differ, bill both.",
-			Choices: []kit.Choice{
-				{Command: "bill events once", Flags: flags(sameEvents)},
-				{Command: "bill both ways", Flags: flags(differentEvents)},
-			},
-		})
-	}
-	return all, err
 }

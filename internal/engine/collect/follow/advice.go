@@ -404,6 +404,13 @@ func (b Backlog) Problem() problem.Case {
 	p := b.kind().New(strings.Join(fixes, " "), "%s. That is %s.", b.Why(), usage.Whose())
 	p.Subject = problem.Subject{Meter: usage[0].Meter, Tenant: usage[0].Shares[0].Tenant}
 	p.Amount = usage[0].Quantity.Net()
+	for _, part := range b.Decisions() {
+		d := problem.Decision{Args: problem.Args{"table": b.Source, "why": b.Reason, "cause": part.Cause}}
+		if part.Cause != "" {
+			d.Text = sanitize.Line("The cause `" + part.Cause + "`: " + part.Usage().Whose())
+		}
+		p.Offer(d)
+	}
 	for _, w := range b.Waiting {
 		if w.Since != nil && (p.Since == nil || w.Since.Before(*p.Since)) {
 			p.Since = w.Since

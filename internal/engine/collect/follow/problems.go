@@ -42,6 +42,17 @@ var (
 		Cause: "The job that does so for followed tables fails."})
 )
 
+// The answers to usage that a table has set aside. Rows that only wait for a repair have none, which would discard them.
+var (
+	billRows    = &problem.Answer{Verb: "bill", Command: "usage settle", Title: "Bill this usage", Effect: tableStays}
+	dismissRows = &problem.Answer{Verb: "dismiss", Command: "usage settle --dismiss", Title: "Discard this usage for good", Effect: tableStays}
+
+	billOrDismiss = []*problem.Answer{billRows, dismissRows}
+	onlyDismiss   = []*problem.Answer{dismissRows}
+)
+
+const tableStays = "Your table stays as it is. This can't be undone."
+
 // Why a table's usage isn't billed. Each is named after its Backlog's Reason.
 var (
 	Unrecorded = topic.Declare(problem.Kind{Code: "tables.unrecorded", Severity: problem.Page, Money: true,
@@ -52,46 +63,46 @@ var (
 	lockedRows = topic.Declare(problem.Kind{Code: "tables.locked", Severity: problem.Ticket, Money: true,
 		Title: "A table that the meter's SQL reads was locked",
 		Cause: "The trigger didn't wait, and no relay has caught up for 90 minutes."})
-	invalidRows = topic.Declare(problem.Kind{Code: "tables.invalid", Severity: problem.Ticket, Money: true,
+	invalidRows = topic.Declare(problem.Kind{Code: "tables.invalid", Severity: problem.Ticket, Money: true, Answers: onlyDismiss,
 		Title: "Rows can't be billed as they are",
 		Cause: "Their tenant, time, value, key or dimensions are missing or out of range."})
-	unknownAmount = topic.Declare(problem.Kind{Code: "tables.unknown", Severity: problem.Ticket, Money: true,
+	unknownAmount = topic.Declare(problem.Kind{Code: "tables.unknown", Severity: problem.Ticket, Money: true, Answers: onlyDismiss,
 		Title: "weir can't work out the amount",
 		Cause: "The table has changed in a way of which weir has no record."})
-	missedRows = topic.Declare(problem.Kind{Code: "tables.missed", Severity: problem.Ticket, Money: true,
+	missedRows = topic.Declare(problem.Kind{Code: "tables.missed", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "The table differs from what was recorded",
 		Cause: "The comparison has found rows that were billed otherwise than the settings say."})
-	beforeUpgrade = topic.Declare(problem.Kind{Code: "tables.before_upgrade", Severity: problem.Ticket,
+	beforeUpgrade = topic.Declare(problem.Kind{Code: "tables.before_upgrade", Severity: problem.Ticket, Answers: billOrDismiss,
 		Title: "Older rows differ from what was billed",
 		Cause: "They are from before weir compared tables, and may be settled already."})
-	resizedRows = topic.Declare(problem.Kind{Code: "tables.resized", Severity: problem.Ticket, Money: true,
+	resizedRows = topic.Declare(problem.Kind{Code: "tables.resized", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Running rows have another size", Cause: "Something that their `value` looks up has changed."})
-	loadedRows = topic.Declare(problem.Kind{Code: "tables.loaded", Severity: problem.Ticket, Money: true,
+	loadedRows = topic.Declare(problem.Kind{Code: "tables.loaded", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Rows came from a dump or a copy", Cause: "They were written the way a restore writes them."})
-	reinsertedRows = topic.Declare(problem.Kind{Code: "tables.reinserted", Severity: problem.Ticket, Money: true,
+	reinsertedRows = topic.Declare(problem.Kind{Code: "tables.reinserted", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "New rows may replace deleted ones",
 		Cause: "They have the tenant and time of billed rows, and the table lacks `reinserted`."})
-	oldRows = topic.Declare(problem.Kind{Code: "tables.old", Severity: problem.Ticket, Money: true,
+	oldRows = topic.Declare(problem.Kind{Code: "tables.old", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Old events look like a data migration",
 		Cause: "Many were written at once, or they are dated before billing began."})
-	loweredRows = topic.Declare(problem.Kind{Code: "tables.lowered", Severity: problem.Ticket, Money: true,
+	loweredRows = topic.Declare(problem.Kind{Code: "tables.lowered", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Refunds look like a data migration", Cause: "Many billed rows were lowered at once."})
-	resetCounters = topic.Declare(problem.Kind{Code: "tables.reset", Severity: problem.Ticket, Money: true,
+	resetCounters = topic.Declare(problem.Kind{Code: "tables.reset", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Counters may have been reset or corrected",
 		Cause: "They have jumped in a way that the settings don't explain."})
-	untracedRows = topic.Declare(problem.Kind{Code: "tables.untraced", Severity: problem.Ticket, Money: true,
+	untracedRows = topic.Declare(problem.Kind{Code: "tables.untraced", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "weir can't tell what changed events have cost", Cause: "It has no record of their bill."})
-	stoppedRows = topic.Declare(problem.Kind{Code: "tables.stopped", Severity: problem.Ticket,
+	stoppedRows = topic.Declare(problem.Kind{Code: "tables.stopped", Severity: problem.Ticket, Answers: onlyDismiss,
 		Title: "New rows have no quantity",
 		Cause: "The meter's `value` is NULL or 0 for them, as after a column was replaced."})
-	changedLevel = topic.Declare(problem.Kind{Code: "tables.level", Severity: problem.Ticket, Money: true,
+	changedLevel = topic.Declare(problem.Kind{Code: "tables.level", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "A recorded level was changed",
 		Cause: "The application has updated the value of a row that is billed."})
-	_ = topic.Declare(problem.Kind{Code: "tables.late", Severity: problem.Ticket, Money: true,
+	_ = topic.Declare(problem.Kind{Code: "tables.late", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Changes wait for a relay", Cause: "No relay has looked up their tenants for 90 minutes."})
-	_ = topic.Declare(problem.Kind{Code: "tables.pending", Severity: problem.Ticket, Money: true,
+	_ = topic.Declare(problem.Kind{Code: "tables.pending", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Changes wait for a relay", Cause: "No relay has worked out their refunds for 90 minutes."})
-	_ = topic.Declare(problem.Kind{Code: "tables.approved", Severity: problem.Ticket, Money: true,
+	_ = topic.Declare(problem.Kind{Code: "tables.approved", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Changes wait for a relay",
 		Cause: "A person has approved them, and no relay has billed them for 90 minutes."})
 )

@@ -3,6 +3,7 @@ package invoice
 import (
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // Differs is the kind of a line whose difference has no other. Its family has all lines that wait for a person.
@@ -16,8 +17,11 @@ type lineFault struct {
 
 var ofLines = problem.Topic{Check: "bills", Command: "weir invoices late", Button: "See the lines", Path: "/queue"}
 
+var carry = &problem.Answer{Verb: "carry forward", Command: "invoices carry"}
+
 func wrongLine(code, title, cause string) *problem.Kind {
-	return ofLines.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause})
+	return ofLines.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause,
+		Answers: []*problem.Answer{carry, payers.Waive, payers.SettledByHand}})
 }
 
 const otherDifference = "differs"

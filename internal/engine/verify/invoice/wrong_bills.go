@@ -27,7 +27,7 @@ type wrongBill struct {
 	problem.Subject
 	fault     verdict.Code
 	customers []string
-	lines     int
+	lines     []store.Stored
 	lacks     decimal.Decimal
 	note      string       // why the policy hasn't carried the latest
 	refunds   []store.Cost // of the lines whose price is known
@@ -58,7 +58,7 @@ func (b wrongBill) problem() problem.Case {
 	fix += " " + SettledByHand
 	p := fault.kind.New(fix, "For %s, %s of `%s` %s.", whom, b.lacks.Abs(), b.Meter, fault.what)
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
-		p.Text = linesDiffer(b.lines) + " " + p.Text
+		p.Text = linesDiffer(len(b.lines)) + " " + p.Text
 	}
 	if b.note != "" && slices.Contains([]verdict.Code{otherDifference, "meter_replaced", "dropped", lateUsage, unknownCause}, b.fault) {
 		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
@@ -72,7 +72,32 @@ func (b wrongBill) problem() problem.Case {
 		p.Fix += " If such amounts aren't worth your time, raise the meter's `write_off_up_to`: relays then write them " +
 			"off, for every customer."
 	}
+	b.offer(&p)
 	return p
+}
+
+// offer adds a decision about each line to a case.
+func (b wrongBill) offer(p *problem.Case) {
+	for _, l := range b.lines {
+		var causes []string
+		for _, c := range l.Causes {
+			causes = append(causes, c.Words())
+		}
+		if l.PolicyNote != "" {
+			causes = append(causes, "not carried: "+l.PolicyNote)
+		}
+		d := problem.Decision{
+			Subject: problem.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
+			Amount:  l.Open().String(),
+			Text:    sanitize.Line("Period from " + l.Start.UTC().Format("2 Jan") + ": " + strings.Join(causes, "; ")),
+			Args:    problem.Args{"lane": l.Lane, "customer": l.Customer, "invoice": l.Invoice, "meter": l.Meter},
+		}
+		if l.Missed().IsZero() {
+			p.Offer(d, payers.Waive, payers.SettledByHand)
+		} else {
+			p.Offer(d)
+		}
+	}
 }
 
 // refundText says what the refunds come to in each currency.
@@ -86,7 +111,7 @@ func (b wrongBill) refundText() string {
 		texts = append(texts, store.Cost{Amount: totals[currency], Currency: currency}.String())
 	}
 	text := "That is worth " + strings.Join(texts, " and ")
-	if unpriced := b.lines - len(b.refunds); unpriced > 0 {
+	if unpriced := len(b.lines) - len(b.refunds); unpriced > 0 {
 		text += ", without " + units.Plural(unpriced, "line") + " whose price is unknown"
 	}
 	return text + "."
@@ -149,11 +174,15 @@ func (u *Unsettled) read(ctx context.Context, db machine.DB) (all []problem.Case
 	bills := wrongBills(u.lines)
 	for _, b := range bills[:min(len(bills), billsNamed)] {
 		all = append(all, b.problem())
-		rest -= b.lines
+		rest -= len(b.lines)
 	}
 	if rest > 0 {
 		const fix = "`weir invoices late` shows the customers, amounts and causes, and how to settle them."
-		all = append(all, Differs.New(fix, "%s", linesDiffer(rest)))
+		others := Differs.New(fix, "%s", linesDiffer(rest))
+		for _, b := range bills[min(len(bills), billsNamed):] {
+			b.offer(&others)
+		}
+		all = append(all, others)
 	}
 	return all
 }
@@ -210,7 +239,7 @@ func wrongBills(lines []store.Stored) (bills []wrongBill) {
 		if l.Refund.Currency != "" {
 			bills[i].refunds = append(bills[i].refunds, l.Refund)
 		}
-		bills[i].lines++
+		bills[i].lines = append(bills[i].lines, l)
 		bills[i].note = cmp.Or(bills[i].note, l.PolicyNote)
 		bills[i].aboveLimit = bills[i].aboveLimit || strings.HasSuffix(l.PolicyNote, settle.AboveLimit)
 		open := l.Open()

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
@@ -396,7 +397,8 @@ func TestMistypedCustomerMakesNothingFree(t *testing.T) {
 	w.use("t", "tokens", -day, 5)
 	w.bills("no_customer t 5")
 	w.must(pgx.BeginFunc(t.Context(), w.pool, func(tx pgx.Tx) error {
-		return unbilled.SetCustomer(t.Context(), tx, "t", "stripe", "typo")
+		_, err := unbilled.SetCustomer.Apply(t.Context(), tx, problem.Args{"tenant": "t", "meter": "tokens", "customer": "typo"})
+		return err
 	}))
 	w.learn()
 	w.bills("typo tokens 5")

@@ -40,9 +40,30 @@ var (
 		Title: "The customer has no subscription",
 		Cause: "A customer has usage before, after or without a subscription."})
 	FreeOrOwed = ofInvoices.Declare(problem.Kind{Code: "invoice.free_or_owed", Severity: problem.Ticket, Money: true,
-		Title: "No invoice will bill some usage",
-		Cause: "It lacks a subscription or a price, and usage.unbilled.free doesn't call it free."})
+		Answers: []*problem.Answer{Waive, SettledByHand},
+		Title:   "No invoice will bill some usage",
+		Cause:   "It lacks a subscription or a price, and usage.unbilled.free doesn't call it free."})
 )
+
+// Doubling is the kind of the problems of Doubled.
+var Doubling = problem.Declare(problem.Kind{Code: "payers." + TwoSubscriptions, Severity: problem.Ticket, Money: true,
+	Title: "Two subscriptions or prices bill one meter",
+	Cause: "A customer has signed up twice or has got a second price, so relays hold its usage of the meter.",
+	Answers: []*problem.Answer{{Verb: "dismiss", Command: "usage settle --why " + TwoSubscriptions + " --dismiss",
+		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send what they hold, and each price bills all of the usage."}}})
+
+var meterReplaced = problem.Declare(problem.Kind{Code: "payers.meter_replaced", Severity: problem.Ticket, Money: true,
+	Title: "The price is on a meter that was replaced",
+	Cause: "A meter was deactivated and created again, and subscriptions have a price only on the old one."})
+
+// The answers to any usage that was sent, and that no invoice bills.
+var (
+	Waive         = &problem.Answer{Verb: "write off as waived", Command: "invoices write-off --waived", Effect: nothingIsSent}
+	SettledByHand = &problem.Answer{Verb: "write off as settled by hand", Command: "invoices write-off --billed-by-hand",
+		Effect: "You have billed or refunded it. " + nothingIsSent}
+)
+
+const nothingIsSent = "Nothing is sent. This can't be undone. Usage that arrives later is listed again."
 
 // Problems returns what keeps the view from being copied.
 func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, error) {

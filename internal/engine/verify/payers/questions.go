@@ -39,6 +39,10 @@ func Question(of problem.Subject, amount decimal.Decimal, answer string) problem
 	p.Subject = of
 	p.Answer = answer
 	p.Amount = amount.String()
+	if of.Customer != "" && of.Tenant == "" { // it was sent, so it has lines
+		args := problem.Args{"lane": of.Lane, "customer": of.Customer, "meter": of.Meter}
+		p.Offer(problem.Decision{Subject: of, Amount: p.Amount, Args: args}, FreeOrOwed.Answers...)
+	}
 	questions := []problem.Case{p}
 	p.Text = questionText(questions)
 	p.Fix = questionFix(questions, nil)
@@ -58,6 +62,9 @@ func JoinQuestions(problems []problem.Case, given freeusage.Answers) []problem.C
 	joined.Answer = ""
 	joined.Text = questionText(questions)
 	joined.Fix = questionFix(questions, given)
+	for _, q := range questions[1:] {
+		joined.Decisions = slices.Concat(joined.Decisions, q.Decisions)
+	}
 	if len(questions) > 1 {
 		joined.Amount = ""
 	}

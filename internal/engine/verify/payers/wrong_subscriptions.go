@@ -22,17 +22,6 @@ const (
 	othersToo    = "; other customers have such prices too"
 )
 
-// Doubling is the kind of the problems of Doubled.
-var Doubling = problem.Declare(problem.Kind{Code: "payers." + TwoSubscriptions, Severity: problem.Ticket, Money: true,
-	Title: "Two subscriptions or prices bill one meter",
-	Cause: "A customer has signed up twice or has got a second price, so relays hold its usage of the meter.",
-	Answers: []*problem.Answer{{Verb: "dismiss", Command: "usage settle --why " + TwoSubscriptions + " --dismiss",
-		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send what they hold, and each price bills all of the usage."}}})
-
-var meterReplaced = problem.Declare(problem.Kind{Code: "payers.meter_replaced", Severity: problem.Ticket, Money: true,
-	Title: "The price is on a meter that was replaced",
-	Cause: "A meter was deactivated and created again, and subscriptions have a price only on the old one."})
-
 // withoutAmount returns a case that is due, although no usage is known to wait.
 func withoutAmount(p problem.Case) problem.Case {
 	p.Unbilled = false

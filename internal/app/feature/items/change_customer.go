@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -12,43 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/problem"
 )
-
-func unknownCustomerDesk() kit.Desk {
-	return kit.Desk{
-		Title:    "Customers that Stripe doesn't have",
-		Cases:    unknownCustomerCases,
-		Commands: map[string]kit.Button{"change customer": {Verb: "send to this customer", New: changeCustomerCommand}},
-	}
-}
-
-func unknownCustomerCases(ctx context.Context, db *admin.Database) (all []kit.Case, _ error) {
-	found, err := admin.ReadMisaddressed(ctx, db)
-	for _, m := range found {
-		flags := url.Values{"items": {m.Selection().Encode()}}
-		all = append(all, kit.Case{
-			Subject: problem.Subject{Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0]},
-			Why:     "Stripe has dropped " + misaddressedWords(m) + ".",
-			Advice:  "First correct the tenant's customer where it comes from. Then enter the right one here.",
-			Choices: []kit.Choice{{Command: "change customer", Flags: flags, Asks: "customer"}},
-		})
-	}
-	return all, err
-}
-
-// misaddressedWords says how many items they are, and whose.
-func misaddressedWords(m admin.Misaddressed) string {
-	whose := "tenant " + m.Tenants[0]
-	if len(m.Tenants) > 1 {
-		whose += " and " + units.Plural(len(m.Tenants)-1, "other tenant")
-	}
-	words := fmt.Sprintf("%s of %s", units.Plural(m.Items, "item"), whose)
-	if m.Successor != "" {
-		words += ", whose customer is " + m.Successor + " now"
-	}
-	return words
-}
 
 // changeCustomerCommand returns weir replace for the console, which shows no payloads and accepts no risk.
 func changeCustomerCommand() *kit.Command {
