@@ -58,6 +58,7 @@ usage:
 type stripeObject struct {
 	ID    string
 	Items struct{ Data []struct{ ID string } }
+	Data  []struct{ ID string } // of a list
 }
 
 // ask changes something at Stripe at a time.
@@ -118,20 +119,8 @@ func (s *subscribed) edges(want string) {
 // invoiced ends all periods, and checks the quantities of the lines, in the order of their periods.
 func (s *subscribed) invoiced(want string) {
 	s.t.Helper()
-	s.sandbox.Advance(26 * time.Hour)
-	r, w := httptest.NewRequest(http.MethodGet, "/v1/invoices?limit=100", nil), httptest.NewRecorder()
-	r.SetBasicAuth("sk_test_admin", "")
-	s.sandbox.Handler().ServeHTTP(w, r)
-	var list struct {
-		Data []struct {
-			Customer string
-			Reason   string `json:"billing_reason"`
-			Lines    struct{ Data []struct{ Quantity int } }
-		}
-	}
-	must(json.Unmarshal(w.Body.Bytes(), &list))
 	got := ""
-	for _, in := range list.Data {
+	for _, in := range s.nextInvoices() {
 		if in.Reason != "subscription_create" {
 			got = fmt.Sprint(in.Customer[4:], in.Lines.Data) + " " + got
 		}
@@ -283,4 +272,21 @@ func TestPeriodsNeedPermissions(t *testing.T) {
 			s.invoiced("c[{5}]")
 		})
 	}
+}
+
+type stripeInvoice struct {
+	Customer string
+	Reason   string `json:"billing_reason"`
+	Lines    struct{ Data []struct{ Quantity int } }
+}
+
+// nextInvoices lets a day pass, and returns all invoices, the newest first.
+func (s *subscribed) nextInvoices() []stripeInvoice {
+	s.sandbox.Advance(26 * time.Hour)
+	r, w := httptest.NewRequest(http.MethodGet, "/v1/invoices?limit=100", nil), httptest.NewRecorder()
+	r.SetBasicAuth("sk_test_admin", "")
+	s.sandbox.Handler().ServeHTTP(w, r)
+	var list struct{ Data []stripeInvoice }
+	must(json.Unmarshal(w.Body.Bytes(), &list))
+	return list.Data
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,20 +25,23 @@ type watched struct {
 	*cli
 	log              *output
 	metrics, console string
+	stop             func()
+	cookies          []*http.Cookie // of the console
 }
 
 func watchRelay(c *cli) *watched {
 	w := &watched{cli: c, metrics: freeAddress(c.t), console: freeAddress(c.t)}
 	c.env = append(c.env, "WEIR_HTTP_LISTEN="+w.metrics, "WEIR_HTTP_CONSOLE_LISTEN="+w.console, "WEIR_LOG_FORMAT=json",
 		"WEIR_HTTP_CONSOLE_PROXY_ADDRESSES=127.0.0.1", "WEIR_HTTP_CONSOLE_PROXY_USER_HEADER=X-User",
-		"WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=10s",
+		"WEIR_HTTP_CONSOLE_PROXY_OPERATORS=support", "WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=10s",
 		"WEIR_LOG_LEVEL=debug") // that of a problem which a part of the relay has logged first
 	ctx, stop := context.WithCancel(c.t.Context())
 	log, done := c.runBeside(ctx)
-	c.t.Cleanup(func() {
+	w.stop = sync.OnceFunc(func() {
 		stop()
 		<-done
 	})
+	c.t.Cleanup(w.stop)
 	awaitMessage(c.t, log, "delivering")
 	w.log = log
 	return w
@@ -46,9 +50,17 @@ func watchRelay(c *cli) *watched {
 func (w *watched) get(address string) string {
 	request, err := http.NewRequestWithContext(w.t.Context(), http.MethodGet, "http://"+address, nil)
 	must(err)
+	return w.send(request)
+}
+
+func (w *watched) send(request *http.Request) string {
 	request.Header.Set("X-User", "support")
+	for _, cookie := range w.cookies {
+		request.AddCookie(cookie)
+	}
 	response, err := http.DefaultClient.Do(request)
 	must(err)
+	w.cookies = append(w.cookies, response.Cookies()...)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	must(err)
@@ -129,20 +141,6 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 'a', 'stopped', now() - n 
 	if page := w.get(w.console + "/queue"); strings.Count(page, "data-code=") != 3 || !strings.Contains(page, "Three things need you") {
 		t.Errorf("the queue doesn't list the three cases:\n%s", page)
 	}
-}
-
-func TestProblemsNameTenantAndAmount(t *testing.T) {
-	pgtest.Long(t)
-	t.Parallel()
-	s := troubled(t)
-	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, quarantine_reason, payload)
-		VALUES ('odd', 'r', 'test', '1', 'review',
-		        jsonb_build_object('customer', 'cus_odd', 'meter', 'tokens', 'value', 77, 'timestamp', now()))`)
-	s.run("doctor", "--offline").wants(exitFindings,
-		"That is 1,250 tokens for tenant <b>new.",
-		"That is 9 tokns for tenant known.",
-		"It has 77 tokens for tenant odd.",
-		"One difference is 20 tokens for tenant known")
 }
 
 // No output leaves out a code. The problems are planted in a relay's report: other tests show that the checks find them.

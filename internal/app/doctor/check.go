@@ -64,6 +64,8 @@ type Finding struct {
 	Level    Level  `json:"level"`
 	What     string `json:"what"`
 	Fix      string `json:"fix,omitempty"`
+	// Severity is that of a problem which weir status lists too.
+	Severity problem.Severity `json:"severity,omitempty"`
 }
 
 func (d *Doctor) add(check string, l Level, fix, format string, args ...any) {
@@ -88,6 +90,7 @@ func findingOf(check string, p problem.Case) Finding {
 	f := finding(check, Level(p.Verdict()), plain(p.Fix), "%s", plain(strings.TrimSpace(p.Text+" "+p.Cause)))
 	if f.Level != OK {
 		f.Code = p.Code
+		f.Severity = p.Severity()
 	}
 	return f
 }
