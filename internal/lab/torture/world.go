@@ -186,7 +186,7 @@ func (w *world) report() error {
 	return os.WriteFile(filepath.Join(w.dir, "postgres.log"), []byte(w.arena.cluster.LogTail()), 0o644)
 }
 
-var named = regexp.MustCompile(`item (\d+)[ :]`)
+var named = regexp.MustCompile(`item (\d+)[ :,]`)
 
 // offenders returns the items that the faults name, and those that never finished.
 func (w *world) offenders(faults string) []int64 {
