@@ -115,7 +115,7 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 			result += ", left to the policy"
 		}
 		for _, c := range r.Causes {
-			details = append(details, c.Words())
+			details = append(details, invoice.CauseText(c))
 		}
 		t.Row(r.Invoice, customerText(&r.Line), cmp.Or(r.Meter, "-"), r.Start.Format(periodBound), r.End.Format(periodBound),
 			expected, r.Quantity, result, strings.Join(append(details, r.Notes...), "; "))

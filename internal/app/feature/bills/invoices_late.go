@@ -90,7 +90,7 @@ func printLate(w kit.Text, lines []LateLine) {
 	for _, l := range lines {
 		var why []string
 		for _, c := range l.Causes {
-			why = append(why, c.Words())
+			why = append(why, invoice.CauseText(c))
 		}
 		if !l.Carried.IsZero() {
 			why = append(why, l.Carried.String()+" carried forward")

@@ -81,7 +81,7 @@ func (b wrongBill) offer(p *problem.Case) {
 	for _, l := range b.lines {
 		var causes []string
 		for _, c := range l.Causes {
-			causes = append(causes, c.Words())
+			causes = append(causes, CauseText(c))
 		}
 		if l.PolicyNote != "" {
 			causes = append(causes, "not carried: "+l.PolicyNote)
@@ -258,4 +258,24 @@ func faultOfCause(l *store.Stored) verdict.Code {
 		return cmp.Or(verdict.Code(cause.Rule().Choice), unknownCause)
 	}
 	return ""
+}
+
+// CauseText returns a cause in words, such as "7 still unsent (1 item: 42)". Its sign is that of the usage.
+func CauseText(c verdict.Cause) string {
+	text := c.Quantity.Neg().String() + " " + c.Why
+	if c.Possible {
+		text = "up to " + text
+	}
+	if c.Items == 0 {
+		return text
+	}
+	var names []string
+	for i, id := range c.Examples {
+		names = append(names, strings.TrimPrefix(fmt.Sprint(c.DatabaseOf(i), "/", id), "/"))
+	}
+	ids := strings.Join(names, " ")
+	if c.Items > len(c.Examples) {
+		ids += " …"
+	}
+	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
 }

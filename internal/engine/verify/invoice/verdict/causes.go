@@ -2,14 +2,11 @@ package verdict
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sort"
-	"strings"
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
@@ -159,24 +156,4 @@ type group struct {
 	code  Code
 	sure  bool // the items can't be on the line
 	draft bool // JustBefore refers to the draft
-}
-
-// Words returns the cause in words, such as "7 still unsent (1 item: 42)". Its sign is that of the usage.
-func (c Cause) Words() string {
-	text := c.Quantity.Neg().String() + " " + c.Why
-	if c.Possible {
-		text = "up to " + text
-	}
-	if c.Items == 0 {
-		return text
-	}
-	var names []string
-	for i, id := range c.Examples {
-		names = append(names, strings.TrimPrefix(fmt.Sprint(c.DatabaseOf(i), "/", id), "/"))
-	}
-	ids := strings.Join(names, " ")
-	if c.Items > len(c.Examples) {
-		ids += " …"
-	}
-	return fmt.Sprintf("%s (%s: %s)", text, units.Plural(c.Items, "item"), ids)
 }
