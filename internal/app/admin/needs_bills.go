@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
@@ -84,7 +85,7 @@ func listGroups(groups []Group) string {
 	const most = 3
 	var words []string
 	for _, g := range groups[:min(most, len(groups))] {
-		words = append(words, fmt.Sprintf("%d %s (`%s`)", g.Items, g.State, g.Code))
+		words = append(words, fmt.Sprintf("%d %s (`%s`)", units.Count(g.Items), g.State, g.Code))
 	}
 	if len(groups) > most {
 		words = append(words, "and others")

@@ -90,9 +90,9 @@ func TestActInPages(t *testing.T) {
 	c, db := onDatabase(t)
 	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, quarantine_reason)
 		SELECT 't1', 'r' || n, 'test', '1', '{}', 'hold' FROM generate_series(1, $1) n`, 1005)
-	c.run("requeue", "--tenant", "t1").wants(exitOK, "… and 985 more", "Would requeue 1005 items")
+	c.run("requeue", "--tenant", "t1").wants(exitOK, "… and 985 more", "Would requeue 1,005 items")
 	c.confirm("why", "requeue", "--tenant", "t1", "--limit", "3").wants(exitOK, "3 items moved")
-	c.confirm("why", "requeue", "--tenant", "t1").wants(exitOK, "1002 items moved")
+	c.confirm("why", "requeue", "--tenant", "t1").wants(exitOK, "1,002 items moved")
 }
 
 func TestGC(t *testing.T) {

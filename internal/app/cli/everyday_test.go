@@ -219,7 +219,7 @@ func TestLargeReplayAsOperator(t *testing.T) {
 	s.env = append(slices.Clip(owner), "WEIR_DATABASE_URL="+s.db.URL()+"&role="+role)
 	s.run("migrate", "roles").wants(exitFailed) // it isn't the owner
 	s.follows("weir pause events")
-	s.follows("weir replay --lane events", "replayed 2001 items")
+	s.follows("weir replay --lane events", "replayed 2,001 items")
 	s.follows("weir retry --lane events")
 	s.follows("weir resume events")
 	s.env = owner

@@ -100,7 +100,7 @@ func TestGCListsWhatItRemoves(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	c.run("gc", "--list", "--yes").wants(exitUsage, "either")
-	c.yes(strings.Fields(gc)...).wants(exitOK, "Removed 1006 items")
+	c.yes(strings.Fields(gc)...).wants(exitOK, "Removed 1,006 items")
 }
 
 // An operator's machine reaches the database, and often no relay.

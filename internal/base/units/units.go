@@ -45,7 +45,7 @@ func Plural[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%d %ss", Count(n), noun)
 }
 
 // Agreeing writes a count with the words that agree with it.
@@ -53,8 +53,14 @@ func Agreeing[N int | int64](n N, one, many string) string {
 	if n == 1 {
 		return "1 " + one
 	}
-	return Thousands(fmt.Sprint(n)) + " " + many
+	return fmt.Sprintf("%d %s", Count(n), many)
 }
+
+// Count is a number of things, which package fmt writes for people: 1,734.
+type Count int64
+
+// Format implements fmt.Formatter.
+func (n Count) Format(f fmt.State, _ rune) { fmt.Fprint(f, Thousands(strconv.FormatInt(int64(n), 10))) }
 
 // ParseDuration reads Go's durations, such as 1h30m, and whole days, such as 40d.
 func ParseDuration(s string) (time.Duration, error) {

@@ -1,6 +1,7 @@
 package units
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -20,5 +21,11 @@ func TestBytes(t *testing.T) {
 		if got := Bytes(n); got != want {
 			t.Errorf("%d: got %s, want %s", n, got, want)
 		}
+	}
+}
+
+func TestCountsAreWrittenAlike(t *testing.T) {
+	if got := fmt.Sprintf("%d of %s", Count(1734), Plural(5000, "item")); got != "1,734 of 5,000 items" {
+		t.Error(got)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Level is how urgent something is.
@@ -82,7 +83,7 @@ func (p Case) In(lane string) Case {
 func (p Case) Whose() string {
 	words := "for tenant `" + p.Tenant + "`"
 	if p.Amount != "" && p.Meter != "" {
-		words = p.Amount + " `" + p.Meter + "` " + words
+		words = units.Thousands(p.Amount) + " `" + p.Meter + "` " + words
 	}
 	return sanitize.Line(words)
 }

@@ -122,7 +122,8 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 	}
 	t.PrintBetween("", "\n")
 	w.Say("lane %s: %s read with %s: %d equal, %d differ, %d not compared.", l.Lane, units.Plural(len(l.Lines), "line"),
-		units.Plural(l.Requests, "request"), l.Count(verdict.Equal), l.Count(verdict.Differs), l.Count(verdict.NotCompared))
+		units.Plural(l.Requests, "request"), units.Count(l.Count(verdict.Equal)),
+		units.Count(l.Count(verdict.Differs)), units.Count(l.Count(verdict.NotCompared)))
 	if len(l.Unlined) > 0 {
 		w.Say("This usage is on no line:")
 		printLate(w, lateLines(l.Unlined))

@@ -157,8 +157,8 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 		}
 		t.PrintBetween("", "\n")
 		w.Say("lane %s: %s compared with %s: %d agree, %d differ, %d unclear, %d in flight.", l.Lane,
-			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), count[reconcile.Agrees], count[reconcile.Differs],
-			count[reconcile.Unclear], count[reconcile.InFlight])
+			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), units.Count(count[reconcile.Agrees]),
+			units.Count(count[reconcile.Differs]), units.Count(count[reconcile.Unclear]), units.Count(count[reconcile.InFlight]))
 		for customer, items := range sorted.Map(l.Dropped) {
 			w.Say("%s has never had the customer %s, and has dropped its events. Rejected %s: weir queue says how to "+
 				"send them to the right customer.", provider, customer, units.Plural(items, "item"))

@@ -199,8 +199,8 @@ func printFindings(a *kit.App, w kit.Text, f *admin.Preview) {
 	}
 	if f.Ready > 0 {
 		PrintEffects(w, f)
-		PrintOffer(a, w, f, fmt.Sprintf("recover %s: %d accepted, %d sent again, %d rejected",
-			units.Plural(f.Ready, "item"), as[machine.Accepted], as[machine.Pending], as[machine.Rejected]))
+		PrintOffer(a, w, f, fmt.Sprintf("recover %s: %d accepted, %d sent again, %d rejected", units.Plural(f.Ready, "item"),
+			units.Count(as[machine.Accepted]), units.Count(as[machine.Pending]), units.Count(as[machine.Rejected])))
 	}
 	if undecided := as[machine.None]; undecided > 0 && !billed {
 		w.Say("No sums can resolve %s. Look at what has arrived, then use --as.", units.Plural(undecided, "item"))

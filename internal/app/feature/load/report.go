@@ -57,17 +57,19 @@ func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
 		read += ", " + units.Plural(s.Skipped, "line") + " left out by --where or empty cells"
 	}
 	if s.Early > 0 {
-		read += fmt.Sprintf(", %d of them left out by --restate-from", s.Early)
+		read += fmt.Sprintf(", %d of them left out by --restate-from", units.Count(s.Early))
 	}
-	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid", s.Inserted, o.words.done, s.Existing, s.Mismatched, o.words.other, s.Bad)
+	result := fmt.Sprintf("%d %s, %d already there, %d already there with %s, %d invalid",
+		units.Count(s.Inserted), o.words.done, units.Count(s.Existing), units.Count(s.Mismatched), o.words.other, units.Count(s.Bad))
 	if s.Raised+s.Lowered > 0 {
-		result += fmt.Sprintf(". Differences to the earlier export: %d raised, %d lowered or taken back", s.Raised, s.Lowered)
+		result += fmt.Sprintf(". Differences to the earlier export: %d raised, %d lowered or taken back",
+			units.Count(s.Raised), units.Count(s.Lowered))
 	}
 	if !o.dryRun {
 		w.Say("%s: %s", read, result)
 		return
 	}
-	w.Say("%s: %d valid, %d invalid. Nothing was %s.", read, s.Valid, s.Bad+s.Mismatched, o.words.done)
+	w.Say("%s: %d valid, %d invalid. Nothing was %s.", read, units.Count(s.Valid), units.Count(s.Bad+s.Mismatched), o.words.done)
 	if compared {
 		w.Say("Without --dry-run: %s", result)
 	} else {

@@ -139,7 +139,7 @@ func waiting(n int64) string {
 	if n == 1 {
 		return "1 item waits"
 	}
-	return fmt.Sprintf("%d items wait", n)
+	return units.Plural(n, "item") + " wait"
 }
 
 // PrintRelay prints what the relay on http.listen reports. r may be nil.
@@ -165,8 +165,8 @@ func PrintRelay(w kit.Text, r *admin.RelayReport) {
 	printLanes(w, r.Lanes)
 	for _, l := range r.Lanes {
 		if l.Elsewhere > 0 {
-			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %d items of lane %s before a relay here sent them. "+
-				"The relay's log names one of them", l.Elsewhere, l.Name)
+			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %s of lane %s before a relay here sent them. "+
+				"The relay's log names one of them", units.Plural(l.Elsewhere, "item"), l.Name)
 		}
 		for _, k := range l.Longest {
 			w.Say("%s: requests for %s fail (%s, %d times since %s UTC); its items wait, the next attempt is at %s UTC", l.Name,

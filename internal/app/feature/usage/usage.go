@@ -151,10 +151,10 @@ func printMismatch(w kit.Text, a count.Adoption) {
 	switch surplus := int(a.Counted - a.Expected); {
 	case surplus > 0:
 		w.Say("WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
-			"Either --copied-at is too late, or somebody has added rows with the xact of others.", a.Expected, units.Plural(surplus, "row"))
+			"Either --copied-at is too late, or somebody has added rows with the xact of others.", units.Count(a.Expected), units.Plural(surplus, "row"))
 	case surplus < 0:
 		w.Say("WARNING: the original had counted %d, so this may bill %s twice.\n"+
-			"Either --copied-at is too early, or the copy lacks rows.", a.Expected, units.Plural(-surplus, "row"))
+			"Either --copied-at is too early, or the copy lacks rows.", units.Count(a.Expected), units.Plural(-surplus, "row"))
 	}
 }
 
