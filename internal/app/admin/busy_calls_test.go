@@ -8,7 +8,6 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -50,7 +49,7 @@ func TestAdviceOnBusyCalls(t *testing.T) {
 			_, rest, _ := strings.Cut(l.Delay.Fix, "set `lanes.hooks.webhook.concurrency` to ")
 			value, _, _ = strings.Cut(rest, ".")
 		}
-		if needs := l.Level() != problem.Info; value != c.value || needs != c.needs {
+		if needs := l.Color() != ""; value != c.value || needs != c.needs {
 			t.Errorf("%s: got %+v", name, l.Delay)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -44,7 +43,7 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 		f.Slot.Active = true
 		f.add(l)
 		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "take Stripe's stream")
-		needs := l.Level() != problem.Info
+		needs := l.Color() != ""
 		if advised != c.advised || needs != c.needs {
 			t.Errorf("%s: got %+v", name, l.Delay)
 		}

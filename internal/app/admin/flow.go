@@ -298,21 +298,19 @@ func (l *Lane) Standstill() string {
 	return ""
 }
 
-// Level returns how much the lane's standstill matters.
-func (l *Lane) Level() problem.Level {
+// Color returns the class by which the console shows the lane's standstill, or "" if that doesn't matter.
+func (l *Lane) Color() string {
 	switch {
 	case !l.Runs() && l.Since != nil, l.Paused != nil && !l.MendsItself():
-		return problem.Bad
+		return problem.Page.Color()
 	case l.HaltedBy != 0 || l.Paused != nil || l.PausedBy != nil:
-		return problem.Warn
-	case l.Delay != nil && l.Delay.Needy():
-		return problem.Warn
+		return problem.Warning.Color()
 	case l.Delay != nil:
-		return problem.Info
+		return l.Delay.Severity().Color()
 	case l.StalledInTable():
-		return problem.Warn
+		return problem.Warning.Color()
 	}
-	return problem.Info
+	return ""
 }
 
 // failure returns the last error of a paused lane that doesn't bill, or "". Such lanes pause for many more causes than the

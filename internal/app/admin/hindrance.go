@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -59,7 +58,7 @@ func hindrance(r *machine.Record, f *Flow) (lines []string) {
 		lines = []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
 	case !l.Runs():
 		lines = []string{"No relay runs its lane, " + name + ". Configure that lane, or correct the producer's exporter."}
-	case l.Level() != problem.Info:
+	case l.Color() != "":
 		lines = []string{"Items wait in its lane (" + l.Standstill() + ").", top}
 	case age > behindAfter:
 		lines = []string{"It has waited for " + units.Age(age) + ".", top}

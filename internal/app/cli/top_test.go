@@ -76,10 +76,10 @@ func TestTopFitsTheScreen(t *testing.T) {
 func TestTopsWords(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for want, got := range map[string]string{
-		"Act now.":               status.DeadlineOf(problem.Case{Urgent: true, By: new(now.AddDate(0, 0, 29))}, now),
+		"Act now.":               status.DeadlineOf(problem.Case{By: new(now.AddDate(0, 0, 29))}.As(problem.Page), now),
 		"connect: EOF":           kit.ErrorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
 		"closed 1h0m ago":        status.DeadlineOf(problem.Case{By: new(now.Add(-time.Hour))}, now),
-		"earlier billing period": status.DeadlineOf(problem.Case{Code: "reason", By: new(now.Add(time.Hour))}, now),
+		"earlier billing period": status.DeadlineOf(problem.Case{Code: "reason.items", By: new(now.Add(time.Hour))}, now),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("want %q in %q", want, got)

@@ -25,10 +25,24 @@ const (
 	Passing Severity = "ok"
 )
 
-// Exceeds reports whether a severity is graver than another.
-func (s Severity) Exceeds(other Severity) bool {
+// Compare orders severities from the mildest.
+func (s Severity) Compare(other Severity) int {
 	order := []Severity{Warning, Ticket, Page}
-	return slices.Index(order, s) > slices.Index(order, other)
+	return slices.Index(order, s) - slices.Index(order, other)
+}
+
+// Exceeds reports whether a severity is graver than another.
+func (s Severity) Exceeds(other Severity) bool { return s.Compare(other) > 0 }
+
+// Color returns the class by which the console shows a severity: bad, warn, or "" for a note.
+func (s Severity) Color() string {
+	switch s {
+	case Page:
+		return "bad"
+	case Ticket, Warning:
+		return "warn"
+	}
+	return ""
 }
 
 // Kind is an entry of the catalogue. The engine that meets it declares it, in its file problems.go.

@@ -63,13 +63,13 @@ func (p *databasesPage) add() {
 			p.Failed++
 		case s.Overview == nil:
 			p.Unread++
-		case s.Level() != problem.Info && !s.Overview.OnlyWaits():
+		case s.Severity() != problem.Note && !s.Overview.OnlyWaits():
 			p.Needy++
 		}
 		if s.Overview != nil && s.Overview.Stopped() {
 			p.Stopped++
 		}
-		if s.Overview != nil && slices.ContainsFunc(s.Overview.Needs, isUrgent) {
+		if s.Overview != nil && slices.ContainsFunc(s.Overview.Needs, problem.Case.Pages) {
 			p.Urgent++
 		}
 		o := cmp.Or(s.Overview, &admin.Overview{Flow: &admin.Flow{}})
@@ -80,9 +80,8 @@ func (p *databasesPage) add() {
 		parts = append(parts, o.Usage.Parts()...)
 	}
 	p.Usage = unbilled.Add(parts)
-	order := []problem.Level{problem.Bad, problem.Warn, problem.Info}
 	slices.SortStableFunc(p.Rows, func(a, b *summary) int {
-		return cmp.Or(stoppedFirst(a)-stoppedFirst(b), slices.Index(order, a.Level())-slices.Index(order, b.Level()))
+		return cmp.Or(stoppedFirst(a)-stoppedFirst(b), b.Severity().Compare(a.Severity()))
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -47,7 +46,7 @@ func (c *site) firstLane(r *http.Request) (*web.View, error) {
 	if len(f.Lanes) == 0 {
 		return nil, web.NotFound("There is no lane yet: configure one, and start weir run.")
 	}
-	i := slices.IndexFunc(f.Lanes, func(l *admin.Lane) bool { return l.Level() != problem.Info })
+	i := slices.IndexFunc(f.Lanes, func(l *admin.Lane) bool { return l.Color() != "" })
 	return &web.View{Redirect: c.Link(web.Below("/lanes", f.Lanes[max(0, i)].Lane))}, nil
 }
 

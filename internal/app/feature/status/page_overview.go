@@ -11,6 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -51,6 +53,14 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	p.Lag, p.Kept = t.Chart(t.Of(""), charts.LagCurve), t.Chart(t.Of(""), charts.KeptCurve)
 	p.Throughput.Tall = true
 	return &web.View{Data: p, Live: "main"}, nil
+}
+
+// LargestGroup returns the group of the queue that a problem is about, or nil.
+func (p *overviewPage) LargestGroup(n problem.Case) *admin.Group {
+	if !n.Is(deliver.Queued) || p.Queue == nil || len(p.Queue.Groups) == 0 {
+		return nil
+	}
+	return &p.Queue.Groups[0]
 }
 
 // Items returns the numbers of a lane's items for the table of states.

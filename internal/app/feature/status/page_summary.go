@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
@@ -15,34 +16,28 @@ type summary struct {
 	at       time.Time
 }
 
-// Level returns how urgently the database needs a person.
-func (s *summary) Level() problem.Level {
+// Severity returns how urgently the database needs a person.
+func (s *summary) Severity() problem.Severity {
 	switch {
 	case s.Err != nil:
-		return problem.Bad
+		return problem.Page
 	case s.Overview == nil:
-		return problem.Info
-	case s.Need() != nil && s.Need().Urgent:
-		return problem.Bad
+		return problem.Note
 	case s.Need() != nil:
-		return s.Need().Level
+		return s.Need().Severity()
 	case s.Overview.Err() != nil:
-		return problem.Warn
+		return problem.Warning
 	}
-	return problem.Info
+	return problem.Note
 }
 
 // Need returns the first of the worst problems that need a person, or nil.
-func (s *summary) Need() (worst *problem.Case) {
-	for _, n := range s.Overview.Needs {
-		if n.Urgent || n.Level == problem.Bad {
-			return &n
-		}
-		if n.Level == problem.Warn && worst == nil {
-			worst = &n
-		}
+func (s *summary) Need() *problem.Case {
+	needy := s.Overview.Needy()
+	if len(needy) == 0 {
+		return nil
 	}
-	return worst
+	return new(slices.MaxFunc(needy, func(a, b problem.Case) int { return a.Severity().Compare(b.Severity()) }))
 }
 
 // Oldest returns how long the oldest event has waited, or 0.

@@ -60,15 +60,13 @@ func printStatuses(w kit.Text, all []kit.Outcome[*admin.Status]) {
 // urgentFirst puts first the databases that can't be read or need a person now.
 func urgentFirst(a, b kit.Outcome[*admin.Status]) int {
 	rank := func(o kit.Outcome[*admin.Status]) int {
-		if o.Error != "" || slices.ContainsFunc(o.Result.Needs, isUrgent) {
+		if o.Error != "" || slices.ContainsFunc(o.Result.Needs, problem.Case.Pages) {
 			return 0
 		}
 		return 1
 	}
 	return rank(a) - rank(b)
 }
-
-func isUrgent(p problem.Case) bool { return p.Pages() }
 
 func printStatusTable(w kit.Text, all []kit.Outcome[*admin.Status]) {
 	var read []*admin.Status

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
 
 // topCommand returns weir top, the console's overview for a terminal.
@@ -170,9 +171,12 @@ func printTop(w kit.Text, t *admin.Top) {
 // printNeeds prints what weir knows to be wrong.
 func printNeeds(w kit.Text, needs []problem.Case, now time.Time) {
 	for _, n := range needs {
-		mark := map[problem.Level]string{problem.Bad: "!!", problem.Warn: "!"}[n.Level]
-		if n.Urgent {
+		var mark string
+		switch {
+		case n.Pages():
 			mark = "!!"
+		case n.Needy():
+			mark = "!"
 		}
 		w.Say("\n%-2s %s\n   %s", mark, n.Text, n.More())
 		if deadline := DeadlineOf(n, now); deadline != "" {
@@ -196,9 +200,9 @@ func printGaps(w kit.Text, gaps []admin.Gap) {
 // DeadlineOf says how long a problem can wait, or is "".
 func DeadlineOf(n problem.Case, now time.Time) string {
 	switch {
-	case n.Urgent && n.Resend:
+	case n.Pages() && n.Resend:
 		return "Act now. A resend is safe for another " + units.Age(n.By.Sub(now)) + "."
-	case n.Urgent:
+	case n.Pages():
 		return "Act now."
 	case n.UrgentAt != nil:
 		return "Act if this lasts another " + units.Age(n.UrgentAt.Sub(now)) + "."
@@ -208,10 +212,10 @@ func DeadlineOf(n problem.Case, now time.Time) string {
 	switch left := n.By.Sub(now); {
 	case left <= 0:
 		return "The invoice closed " + units.Age(-left) + " ago."
-	case n.Family() == "drift" || n.Family() == "held":
-		return "Act within " + units.Age(left) + ", before the invoice closes."
-	default: // it counts from the items' insertion
+	case n.Item != 0 || n.Is(deliver.Queued, deliver.AlsoQueued, deliver.Unserved, deliver.CantSend): // it counts from their insertion
 		return "Act within " + units.Age(left) + ", before the invoice closes. Usage of an earlier billing period may be late already."
+	default:
+		return "Act within " + units.Age(left) + ", before the invoice closes."
 	}
 }
 
@@ -220,12 +224,5 @@ func commandFor(n problem.Case) string {
 	if n.Item != 0 {
 		return fmt.Sprint("weir show ", n.Item)
 	}
-	return map[string]string{
-		"unserved": "weir list --lane " + sanitize.Argument(n.Lane),
-		"reason":   "weir queue",
-		"queue":    "weir queue",
-		"drift":    "weir reconcile list",
-		"invoice":  "weir invoices late",
-		"held":     "weir usage status",
-	}[n.Family()]
+	return strings.Replace(n.Kind().Command, "LANE", sanitize.Argument(n.Lane), 1)
 }
