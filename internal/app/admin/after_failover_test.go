@@ -11,7 +11,7 @@ import (
 func TestAFailoverExplainsANewSlot(t *testing.T) {
 	for age, want := range map[time.Duration]int{time.Minute: 1, time.Hour: 2} {
 		o := overviewOf(func(s *situation) {
-			s.safety.Problems = []problem.Case{{Code: "doubt.lost_commits", Level: problem.Warn, Since: s.ago(age)}}
+			s.safety.Problems = []problem.Case{{Code: "doubt.lost_commits", Severity: problem.Warning, Since: s.ago(age)}}
 			s.report.Problems = []problem.Case{deliver.SlotRecreated.New("", "")}
 		})
 		if len(o.Needy()) != want || len(o.Needs) != 2 {

@@ -32,7 +32,7 @@ func TestWaitingForSumsCallsNobodyAndHidesNothing(t *testing.T) {
 			c.arrange(s)
 		})
 		if c.urgent == "" && o.Title != "Usage flows. Nothing needs you." ||
-			c.urgent != "" && (!o.Needs[0].Urgent || !strings.Contains(o.Needs[0].Text, c.urgent)) {
+			c.urgent != "" && (!o.Needs[0].Pages() || !strings.Contains(o.Needs[0].Text, c.urgent)) {
 			t.Errorf("%s: got %q and %+v", name, o.Title, o.Needs)
 		}
 	}

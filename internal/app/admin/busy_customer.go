@@ -89,7 +89,7 @@ func (l *Lane) advise(advice string, least problem.Severity, age time.Duration) 
 	switch {
 	case l.Delay != nil && l.Delay.Is(deliver.Behind):
 		l.Delay.Fix = advice + " " + l.Delay.Fix
-		if least.Exceeds(l.Delay.Severity()) {
+		if least.Exceeds(l.Delay.Severity) {
 			l.Delay.Case = l.Delay.As(least)
 		}
 	case l.Delay == nil && l.Waiting != nil:

@@ -306,7 +306,7 @@ func (l *Lane) Color() string {
 	case l.HaltedBy != 0 || l.Paused != nil || l.PausedBy != nil:
 		return problem.Warning.Color()
 	case l.Delay != nil:
-		return l.Delay.Severity().Color()
+		return l.Delay.Severity.Color()
 	case l.StalledInTable():
 		return problem.Warning.Color()
 	}

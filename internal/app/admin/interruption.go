@@ -9,10 +9,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
-	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
@@ -38,21 +34,11 @@ type interruption struct {
 	why    string    // a clause; a delay may have none
 }
 
-// stoppedSources has the problems that keep rows from becoming items, by code.
-var stoppedSources = map[string]string{
-	count.NoMeters.Code:       "no relay has meters to count it",
-	count.Lags.Code:           "no relay counts it",
-	count.SourceFails.Code:    "a table can't be counted",
-	follow.Unreadable.Code:    "a meter's SQL fails",
-	follow.Unrecorded.Code:    "weir's triggers on a table are off or not set up",
-	subscription.Failing.Code: "the rows of a table don't become items",
-}
-
 // interruptions returns what stops or delays the flow, the worst first, and a cause before its effects.
 func (o *Overview) interruptions() []interruption {
 	all := o.relayInterruptions()
 	for _, p := range o.Needs {
-		if why := stoppedSources[p.Code]; why != "" && p.Level != problem.Info {
+		if why := p.Kind().Stops; why != "" && p.Needy() {
 			all = append(all, interruption{extent: stopsSome, since: deref(p.Since), why: why})
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 func TestJoinMeters(t *testing.T) {
 	lacks := func(customer, meter, amount string) problem.Case {
-		p := problem.New("invoice.no_subscription", problem.Bad, "Run `weir invoices write-off --meter "+meter+"`.",
+		p := problem.Lookup("invoice.no_subscription").New("Run `weir invoices write-off --meter "+meter+"`.",
 			"%s of `%s` isn't billed.", amount, meter)
 		p.Subject = problem.Subject{Customer: customer, Meter: meter}
 		return p

@@ -113,7 +113,7 @@ func troubles(f *Flow) (all []problem.Case) {
 		switch i := slices.IndexFunc(all, same); {
 		case i < 0:
 			all = append(all, n)
-		case n.Severity().Exceeds(all[i].Severity()):
+		case n.Severity.Exceeds(all[i].Severity):
 			all[i] = n
 		}
 	}

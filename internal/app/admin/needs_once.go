@@ -34,7 +34,7 @@ func pageOnce(problems []problem.Case) {
 			if i == j || !cause.Pages() {
 				continue
 			}
-			if left := severityBeside(cause, p); p.Severity().Exceeds(left) {
+			if left := severityBeside(cause, p); p.Severity.Exceeds(left) {
 				p = p.As(left)
 				p.UrgentAt = nil
 			}
@@ -128,7 +128,7 @@ func (g meterGroup) takes(p problem.Case) bool {
 	if p.Meter == "" || first.Meter == "" || slices.ContainsFunc(g, hasMeter) {
 		return false
 	}
-	sameKind := p.Code == first.Code && p.Severity() == first.Severity() && p.Cause == first.Cause
+	sameKind := p.Code == first.Code && p.Severity == first.Severity && p.Cause == first.Cause
 	sameSubject := p.Lane == first.Lane && p.Tenant == first.Tenant && p.Customer == first.Customer
 	return sameKind && sameSubject && equalButMeter(first.Fix, first.Meter, p.Fix, p.Meter)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
@@ -50,8 +51,8 @@ func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 func TestPauseStandsForItsEffects(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	effects := []problem.Case{
-		problem.New("periods.failing", problem.Bad, "", "in the lane").In("stripe"),
-		problem.New("periods.failing", problem.Warn, "", "in another lane").In("other"),
+		periods.Failing.New("", "in the lane").In("stripe"),
+		periods.Failing.New("", "in another lane").In("other"),
 		providers.CredentialsRefused.New("", "the key").In("stripe"),
 	}
 	for name, tt := range map[string]struct {

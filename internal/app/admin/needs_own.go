@@ -35,7 +35,7 @@ func WithOwn(known []problem.Case, s relay.Status, outdated bool) []problem.Case
 		case !p.Fails() || slices.ContainsFunc(known, elsewhere):
 		case i < 0:
 			all = append(all, p)
-		case p.Severity().Exceeds(all[i].Severity()):
+		case p.Severity.Exceeds(all[i].Severity):
 			all[i] = p
 		}
 	}

@@ -38,10 +38,10 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 func TestNeedsWithoutADeadline(t *testing.T) {
 	by := new(time.Unix(1e9, 0))
 	want := []problem.Case{
-		problem.Case{Code: "lost"}.As(problem.Ticket),
-		problem.Case{Code: "reason", By: by}.As(problem.Ticket),
-		problem.Case{Code: "stale"}.As(problem.Warning),
-		problem.Case{Code: "delayed", By: by}.As(problem.Note),
+		{Code: "lost", Severity: problem.Ticket},
+		{Code: "reason", Severity: problem.Ticket, By: by},
+		{Code: "stale", Severity: problem.Warning},
+		{Code: "delayed", Severity: problem.Note, By: by},
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)

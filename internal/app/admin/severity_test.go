@@ -23,7 +23,7 @@ func alarms(problems []problem.Case) string {
 	var all []string
 	for _, p := range problems {
 		if p.Fails() {
-			all = append(all, fmt.Sprint(p.Code, " ", p.Severity()))
+			all = append(all, fmt.Sprint(p.Code, " ", p.Severity))
 		}
 	}
 	return strings.Join(all, ", ")

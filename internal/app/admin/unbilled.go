@@ -30,7 +30,7 @@ func (db *Database) inspectForRelays(ctx context.Context, slot string, acted tim
 	defer done()
 	found := problem.Find(shared, queue.Quick(queue.Sources(db, db.Settings, slot))...)
 	problems := slices.DeleteFunc(found, func(p problem.Case) bool {
-		return !p.Unbilled && !answerable(p) && p.Code != "unchecked.failed"
+		return !p.Unbilled && !answerable(p) && !p.Is(problem.Failed)
 	})
 	if ctx.Err() == nil {
 		db.cache.inspection.Store(&ownInspection{at: time.Now(), acted: acted, problems: problems})

@@ -40,7 +40,7 @@ func (o *Overview) harm() string {
 		return agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
 		return agreeing(twice, "item", "items") + " may be billed twice."
-	case slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(payers.Doubling) && p.Severity() == problem.Ticket }):
+	case slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(payers.Doubling) && p.Severity == problem.Ticket }):
 		return "Two subscriptions bill the same usage."
 	case o.Invoices.Differ() != "":
 		return o.Invoices.Differ()

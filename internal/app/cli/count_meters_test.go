@@ -76,7 +76,7 @@ func (d countingDay) holdsFive() {
 	d.run("run", "--once")
 	d.has("quarantined meter_counts", itemStatesSQL)
 	needs := d.needs()
-	if len(needs) != 1 || needs[0].Urgent {
+	if len(needs) != 1 || needs[0].Pages() {
 		d.t.Fatalf("want one ticket, got %+v", needs)
 	}
 	d.run("status").wants(exitOK, "formula count", "formula sum", "count_meters")

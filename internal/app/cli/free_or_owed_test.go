@@ -18,7 +18,7 @@ func (d *invoicedDay) needs() (all []problem.Case) {
 	var status struct{ Needs []problem.Case }
 	d.run("status", "--json").json(&status)
 	for _, p := range status.Needs {
-		if p.Family() != "stopped" && (p.Fails() || p.Urgent) {
+		if p.Family() != "stopped" && p.Fails() {
 			all = append(all, p)
 		}
 	}
@@ -29,7 +29,7 @@ func (d *invoicedDay) needs() (all []problem.Case) {
 func (d *invoicedDay) asksOnce(texts ...string) problem.Case {
 	d.t.Helper()
 	needs := d.needs()
-	if len(needs) != 1 || needs[0].Code != "invoice.free_or_owed" || needs[0].Urgent {
+	if len(needs) != 1 || needs[0].Code != "invoice.free_or_owed" || needs[0].Pages() {
 		d.t.Fatalf("want one question, got %+v", needs)
 	}
 	for _, text := range texts {

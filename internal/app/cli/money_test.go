@@ -312,7 +312,7 @@ func (o outputs) showOnce(t *testing.T, h hold) {
 	says := regexp.MustCompile(`\b` + cmp.Or(h.amount, "unknown amount") + `\b`).MatchString
 
 	needs := slices.DeleteFunc(slices.Clone(o.status.Needs), func(c problem.Case) bool { return c.Code != h.code })
-	if len(needs) != 1 || needs[0].Severity() != severity || needs[0].Amount != h.amount || !says(needs[0].Text) {
+	if len(needs) != 1 || needs[0].Severity != severity || needs[0].Amount != h.amount || !says(needs[0].Text) {
 		t.Errorf("%s: weir status has %+v", h.code, needs)
 	}
 	found := slices.DeleteFunc(slices.Clone(o.doctor), func(f doctor.Finding) bool { return f.Code != h.code })

@@ -91,7 +91,7 @@ func (w *watched) shows(levels map[string]doctor.Level) map[string]problem.Case 
 	}
 	for code, level := range levels {
 		p := problems[code]
-		series := fmt.Sprintf(`weir_problems{code=%q,exporter=%q,level=%q,severity=%q}`, code, p.Lane, level, p.Severity())
+		series := fmt.Sprintf(`weir_problems{code=%q,exporter=%q,level=%q,severity=%q}`, code, p.Lane, level, p.Severity)
 		for where, shown := range map[string]bool{
 			"the metric":  strings.Contains(metrics, series),
 			"the console": strings.Contains(page, `data-code="`+code+`"`),

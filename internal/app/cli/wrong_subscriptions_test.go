@@ -74,7 +74,7 @@ func TestDoubleSignUpIsBilledOnce(t *testing.T) {
 			record(d, recently+2*time.Minute, "other", 50)
 			d.work()
 			d.has("cus_other 50, cus_twice 400", sentSQL)
-			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); p.Severity() != problem.Ticket {
+			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); p.Severity != problem.Ticket {
 				t.Errorf("it is no ticket: %+v", p)
 			}
 

@@ -44,7 +44,7 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []pr
 		p := count.MeterQuestion.New(d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
 		p.Meter = name
 		p.Unbilled = holds
-		all = append(all, p.As(problem.Ticket))
+		all = append(all, p)
 	}
 	return all, nil
 }

@@ -220,9 +220,9 @@ func TestPhoneShowsWhatToDoFirstByDeadline(t *testing.T) {
 	p := newPlant(t)
 	tab := p.tab()
 	p.reports(monitor.Report{Problems: []problem.Case{
-		{Code: "slot", Level: problem.Info, Text: "It ends by itself."},
-		{Code: "stale", Level: problem.Warn, Text: "It has no deadline."},
-		{Code: "progress", Level: problem.Bad, Text: "It can't wait."},
+		{Code: "slot", Severity: problem.Note, Text: "It ends by itself."},
+		{Code: "stale", Severity: problem.Warning, Text: "It has no deadline."},
+		{Code: "progress", Severity: problem.Ticket, Text: "It can't wait."},
 	}})
 	p.commit(3, "stripe", "late", "meter_inactive")
 	p.commit(1, "strpie", "latest", "")

@@ -55,7 +55,7 @@ func (d *destination) note(found []problem.Case) {
 		if p.Fails() {
 			attrs = []any{"problem", p.Code}
 		}
-		log.Log(context.Background(), logLevels[p.Severity()], p.Text, attrs...)
+		log.Log(context.Background(), logLevels[p.Severity], p.Text, attrs...)
 	}
 	d.found.Store(&found)
 }
@@ -114,7 +114,7 @@ func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
 func (b *broker) inspect(ctx context.Context, patience time.Duration) {
 	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if found := lanes.Check(asking, b.exporter, providers.Broker.Code); ctx.Err() == nil {
+	if found := lanes.Check(asking, b.exporter, providers.Broker); ctx.Err() == nil {
 		b.note(found)
 	}
 }

@@ -137,7 +137,7 @@ func (w *healthWatch) scrape(s metric.Scrape) {
 	type labels struct{ code, lane, severity, level string }
 	counts := map[labels]float64{}
 	for _, p := range w.problems() {
-		counts[labels{code: p.Code, lane: p.Lane, severity: string(p.Severity()), level: p.Verdict()}]++
+		counts[labels{code: p.Code, lane: p.Lane, severity: string(p.Severity), level: p.Verdict()}]++
 	}
 	for l, n := range counts {
 		problems(n, l.code, l.lane, l.severity, l.level)

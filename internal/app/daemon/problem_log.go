@@ -75,7 +75,7 @@ func (l *problemLog) logFound(ctx context.Context, key problemKey, p problem.Cas
 	if byPart {
 		level = slog.LevelDebug
 	}
-	l.log.Log(ctx, level, "problem found", "code", p.Code, "severity", p.Severity(), "doctor", p.Verdict(),
+	l.log.Log(ctx, level, "problem found", "code", p.Code, "severity", p.Severity, "doctor", p.Verdict(),
 		"what", p.Text, "fix", p.More())
 }
 

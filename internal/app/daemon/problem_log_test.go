@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 )
 
 // The log says once that an incident began and once that it ended, whether a part or the health check notices it.
 func TestIncidentIsLoggedOnce(t *testing.T) {
-	levels := map[string]problem.Level{"note": problem.Info, "warn": problem.Warn, "fail": problem.Bad}
+	levels := map[string]problem.Severity{"note": problem.Note, "warn": problem.Warning, "fail": problem.Page}
 	for story, want := range map[string]string{
 		"pause note warn fail resume fail none": "pause resume",
 		"warn fail note warn none":              "found gone",
@@ -48,7 +49,7 @@ func TestIncidentIsLoggedOnce(t *testing.T) {
 				case "none":
 					l.update(t.Context(), nil)
 				default:
-					l.update(t.Context(), []problem.Case{problem.New("paused.lane", levels[step], "", "")})
+					l.update(t.Context(), []problem.Case{deliver.CantSend.New("", "").As(levels[step])})
 				}
 			}
 			if got := strings.Join(strings.Fields(strings.ReplaceAll(out.String(), "msg=", "")), " "); got != want {

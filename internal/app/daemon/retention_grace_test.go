@@ -14,7 +14,7 @@ func TestUnconfirmedItemsCallNobodyAtFirst(t *testing.T) {
 		stuck.Since = new(time.Now().Add(-age))
 		var r remover
 		r.stuck.Store(&[]problem.Case{stuck})
-		if got := r.problems()[0].Severity(); got != want {
+		if got := r.problems()[0].Severity; got != want {
 			t.Errorf("after %v: got %s, want %s", age, got, want)
 		}
 	}

@@ -90,7 +90,7 @@ func findingOf(check string, p problem.Case) Finding {
 	f := finding(check, Level(p.Verdict()), plain(p.Fix), "%s", plain(strings.TrimSpace(p.Text+" "+p.Cause)))
 	if f.Level != OK {
 		f.Code = p.Code
-		f.Severity = p.Severity()
+		f.Severity = p.Severity
 	}
 	return f
 }

@@ -28,20 +28,11 @@ var inSchema = []func(*Doctor, context.Context){
 	(*Doctor).subscriptions,
 }
 
-// checks has the check for each kind of problem. The others belong to "lanes".
-var checks = map[string]string{
-	"old": "old items", "meters": "meters",
-	"subscription": "subscriptions", "retention": "retention", "account": "accounts", "thresholds": "thresholds",
-	"periods": "periods", "usage": "usage", "held": "usage", "unverified": "verification", "unchecked": "health",
-	"doubt": "bills", "drift": "bills", "invoice": "bills", "combinations": "bills",
-	"tables": "tables",
-}
-
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
 func (d *Doctor) health(ctx context.Context) {
 	d.problems = d.Health(ctx)
 	for _, p := range d.problems {
-		d.findings = append(d.findings, findingOf(cmp.Or(p.Kind().Check, checks[p.Family()], "lanes"), p))
+		d.findings = append(d.findings, findingOf(cmp.Or(p.Kind().Check, "lanes"), p))
 	}
 }
 

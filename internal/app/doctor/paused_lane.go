@@ -106,7 +106,7 @@ func (d *Doctor) dropStaleAccountFindings(l provider) {
 		if p.Family() != "account" || p.Lane != l.lane || !slices.ContainsFunc(l.findings, foundAgain) {
 			continue
 		}
-		stale := findingOf(checks[p.Family()], p)
+		stale := findingOf(p.Kind().Check, p)
 		d.findings = slices.DeleteFunc(d.findings, func(f Finding) bool { return f == stale })
 	}
 }

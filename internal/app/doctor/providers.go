@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
 
@@ -93,7 +94,7 @@ func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) p
 	}
 	var found []Finding
 	if e, ok := e.(exporter.Checked); ok {
-		for _, p := range lanes.Check(asking, e, "setup.lane") {
+		for _, p := range lanes.Check(asking, e, deliver.Setup.Named("lane")) {
 			found = append(found, findingOf(check, p))
 		}
 	}

@@ -34,22 +34,18 @@ func NewInspected(ctx context.Context, settings *config.Config, name string, log
 	return b.Exporter, err
 }
 
-// levels are those of an exporter's findings.
-var levels = map[exporter.Severity]problem.Level{
-	exporter.OK:        problem.Passed,
-	exporter.Unchecked: problem.Info,
-	exporter.Warning:   problem.Warn,
-	exporter.Error:     problem.Bad,
+// severities are those of an exporter's findings.
+var severities = map[exporter.Severity]problem.Severity{
+	exporter.OK:        problem.Passing,
+	exporter.Unchecked: problem.Note,
+	exporter.Warning:   problem.Warning,
+	exporter.Error:     problem.Ticket,
 }
 
-func problemOf(code string, f exporter.Finding) problem.Case {
-	return problem.New(code, levels[f.Severity], f.Fix, "%s", f.What)
-}
-
-// Check asks an exporter's destination whether it would take items. All results have the same code.
-func Check(ctx context.Context, e exporter.Checked, code string) (found []problem.Case) {
+// Check asks an exporter's destination whether it would take items. All results are of one kind.
+func Check(ctx context.Context, e exporter.Checked, kind *problem.Kind) (found []problem.Case) {
 	for _, f := range e.Check(ctx) {
-		found = append(found, problemOf(code, f))
+		found = append(found, kind.New(f.Fix, "%s", f.What).As(severities[f.Severity]))
 	}
 	return found
 }

@@ -19,13 +19,13 @@ import (
 
 // Event is something that has happened, for people.
 type Event struct {
-	At    time.Time     `json:"at"`
-	Kind  string        `json:"kind"`
-	Level problem.Level `json:"level"`
-	Lane  string        `json:"lane"`
-	Item  int64         `json:"item"`
-	Text  string        `json:"text"` // sentences, with names in back quotes
-	By    string        `json:"by"`
+	At    time.Time `json:"at"`
+	Kind  string    `json:"kind"`
+	Level string    `json:"level"` // as from problem.Severity.Color
+	Lane  string    `json:"lane"`
+	Item  int64     `json:"item"`
+	Text  string    `json:"text"` // sentences, with names in back quotes
+	By    string    `json:"by"`
 }
 
 // Note records an event that happens now.
@@ -33,7 +33,7 @@ func Note(ctx context.Context, db machine.DB, e Event) error {
 	_, err := db.Exec(ctx, `
 INSERT INTO weir.events (kind, level, lane, item, text, by)
 VALUES ($1, $2, $3, $4, $5, $6)
-    ON CONFLICT DO NOTHING`, e.Kind, string(e.Level), e.Lane, e.Item, sanitize.Line(e.Text), e.By)
+    ON CONFLICT DO NOTHING`, e.Kind, e.Level, e.Lane, e.Item, sanitize.Line(e.Text), e.By)
 	return fetch.Wrap("record an event", err)
 }
 
@@ -129,19 +129,19 @@ func (j *journal) follow(before, s *sample, r *Report) {
 	case s.streams() && !before.streams():
 		j.tell(s, Event{Kind: "streams"}, "`%s` took the slot, and reads the log.", s.Owner)
 	case !s.streams() && before.streams():
-		j.tell(s, Event{Kind: "polls", Level: problem.Warn}, "`%s` no longer reads the log, and sends by sweep.", s.Owner)
+		j.tell(s, Event{Kind: "polls", Level: problem.Warning.Color()}, "`%s` no longer reads the log, and sends by sweep.", s.Owner)
 	}
 	for _, lane := range s.Unserved {
 		if !slices.Contains(before.Unserved, lane) {
-			j.tell(s, Event{Kind: "unserved", Level: problem.Bad}, "Items wait for lane `%s`. No relay runs it.", lane)
+			j.tell(s, Event{Kind: "unserved", Level: problem.Page.Color()}, "Items wait for lane `%s`. No relay runs it.", lane)
 		}
 	}
 	if n := s.Halves.Unstaged; n > before.Halves.Unstaged {
-		j.tell(s, Event{Kind: "audit", Level: problem.Bad}, "Audit: %s of the outbox without a state.", units.Plural(n, "row"))
+		j.tell(s, Event{Kind: "audit", Level: problem.Page.Color()}, "Audit: %s of the outbox without a state.", units.Plural(n, "row"))
 	}
 	for _, t := range r.Troubles {
 		if !slices.ContainsFunc(before.Troubles, func(k relay.Trouble) bool { return k.Step == t.Step && k.Lane == t.Lane }) {
-			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: problem.Bad}, "The relay fails at %s: %s", t.Step.Work(), t.Error)
+			j.tell(s, Event{Kind: "trouble " + string(t.Step), Lane: t.Lane, Level: problem.Page.Color()}, "The relay fails at %s: %s", t.Step.Work(), t.Error)
 		}
 	}
 	for i := range s.Lanes {
@@ -155,7 +155,7 @@ func (j *journal) lane(s *sample, was, l *relay.LaneStatus) {
 	switch {
 	case l.Paused == control.Paused: // the person's act tells that
 	case l.Paused != "" && !paused:
-		if j.tell(s, Event{Kind: "paused", Lane: l.Name, Level: problem.Warn, Item: l.HaltedBy}, "Lane `%s` stopped sending: %s.", l.Name, l.Paused) {
+		if j.tell(s, Event{Kind: "paused", Lane: l.Name, Level: problem.Warning.Color(), Item: l.HaltedBy}, "Lane `%s` stopped sending: %s.", l.Name, l.Paused) {
 			j.paused[l.Name] = s.at
 			delete(j.resumed, l.Name)
 		}
@@ -169,7 +169,7 @@ func (j *journal) lane(s *sample, was, l *relay.LaneStatus) {
 	}
 	for _, state := range machine.States {
 		if n := l.Attention[state]; n > 0 && was.Attention != nil && was.Attention[state] == 0 {
-			j.tell(s, Event{Kind: string(state), Lane: l.Name, Level: problem.Warn}, "%s of lane `%s` became %s.", units.Plural(n, "item"), l.Name, state)
+			j.tell(s, Event{Kind: string(state), Lane: l.Name, Level: problem.Warning.Color()}, "%s of lane `%s` became %s.", units.Plural(n, "item"), l.Name, state)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func (r *Recorder) take(s *sample) {
 		r.report.Problems = append(r.report.Problems, p)
 	}
 	for _, p := range fresh { // the event outlasts the relay
-		r.journal.tell(s, Event{Kind: p.Family(), Level: p.Level}, "%s", r.Redact(p.Text))
+		r.journal.tell(s, Event{Kind: p.Family(), Level: p.Severity.Color()}, "%s", r.Redact(p.Text))
 	}
 	r.samples = append(r.samples, s)
 	r.journal.follow(before, s, &r.report)

@@ -49,7 +49,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 		check := func(s *sample, reported bool) {
 			t.Helper()
 			r.take(s)
-			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Severity() != c.severity || !strings.Contains(got[0].Text, c.want)) {
+			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Severity != c.severity || !strings.Contains(got[0].Text, c.want)) {
 				t.Errorf("%q after %v: want it reported: %t, got %+v", c.want, s.at.Sub(began), reported, got)
 			}
 		}
@@ -79,7 +79,7 @@ func TestLateOutcomesThatKeepComingAreATicket(t *testing.T) {
 	m := episodes{}
 	late := []symptom{{Case: deliver.StaleOutcomes.New("", "late"), fades: noticeFor}}
 	for i, want := range []problem.Severity{problem.Warning, problem.Warning, problem.Ticket} {
-		if got, _ := m.follow(began.Add(time.Duration(i)*3*time.Minute), late); len(got) != 1 || got[0].Severity() != want {
+		if got, _ := m.follow(began.Add(time.Duration(i)*3*time.Minute), late); len(got) != 1 || got[0].Severity != want {
 			t.Errorf("after %d minutes: got %+v, want a %s", 3*i, got, want)
 		}
 	}

@@ -37,7 +37,7 @@ UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums: why'
 			if len(found) != 1 {
 				t.Fatalf("got %+v", found)
 			}
-			if p := found[0]; p.Severity() != c.severity || (p.By != nil) != c.near {
+			if p := found[0]; p.Severity != c.severity || (p.By != nil) != c.near {
 				t.Errorf("got %+v", p)
 			}
 			all, err := monitor.ReadBacklogs(t.Context(), pool, provider.Default, nil)

@@ -8,7 +8,6 @@ package problem
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"time"
 
@@ -16,29 +15,14 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 )
 
-// Level is how urgent something is.
-type Level string
-
-// The levels.
-const (
-	Passed Level = "ok"   // a check has found nothing wrong, which weir doctor says too
-	Info   Level = ""     // it ends by itself, or is only worth knowing
-	Warn   Level = "warn" // it waits for somebody
-	Bad    Level = "bad"  // it is wrong, or gets worse
-)
-
 // Case is something that is wrong. Its texts are for people, with names and commands in back quotes.
 type Case struct {
 	// Code is that of its Kind.
-	Code  string `json:"code"`
-	Level Level  `json:"level"`
-	// Broken reports that a bill is or will be wrong, or that items can't be sent.
-	Broken bool `json:"-"`
+	Code     string   `json:"code"`
+	Severity Severity `json:"severity"`
 	// Unbilled reports that usage is owed, and isn't billed until somebody acts.
 	Unbilled bool `json:"unbilled,omitempty"`
-	// Urgent reports that the problem is due now, since its alert pages. UrgentAt is when a wait that isn't urgent yet
-	// will be. Only the overview sets them.
-	Urgent   bool       `json:"urgent,omitempty"`
+	// UrgentAt is when a wait that doesn't page yet will. Only the overview sets it.
 	UrgentAt *time.Time `json:"urgent_at,omitempty"`
 
 	Text  string `json:"text"`
@@ -65,12 +49,6 @@ type Subject struct {
 	Meter    string `json:"meter,omitempty"`
 	Tenant   string `json:"tenant,omitempty"`
 	Customer string `json:"customer,omitempty"`
-}
-
-// New returns a problem, which is Broken if its level is Bad.
-func New(code string, level Level, fix, format string, args ...any) Case {
-	text := sanitize.Line(fmt.Sprintf(format, args...))
-	return Case{Code: code, Level: level, Broken: level == Bad, Text: text, Fix: sanitize.Line(fix)}
 }
 
 // In returns the problem as one of a lane.
@@ -106,20 +84,26 @@ func (p Case) Family() string {
 // Name returns the second part of the code.
 func (p Case) Name() string { return strings.TrimPrefix(p.Code, p.Family()+".") }
 
-// Fails reports whether the problem fails weir doctor.
-func (p Case) Fails() bool { return p.Broken || p.Unbilled }
+// Pages reports whether the case needs somebody now.
+func (p Case) Pages() bool { return p.Severity == Page }
 
-// Verdict returns the problem's level in weir doctor and in weir_problems: fail, warn, note or ok.
+// Fails reports whether the case raises an alert, and fails weir doctor.
+func (p Case) Fails() bool { return p.Severity.Exceeds(Warning) }
+
+// Needy reports whether the case is more than a note.
+func (p Case) Needy() bool { return p.Severity.Exceeds(Note) }
+
+// Verdict returns the case's level in weir doctor and in weir_problems: fail, warn, note or ok.
 func (p Case) Verdict() string {
-	switch {
-	case p.Fails():
+	switch p.Severity {
+	case Page, Ticket:
 		return "fail"
-	case p.Level == Info:
-		return "note"
-	case p.Level == Passed:
+	case Warning:
+		return "warn"
+	case Passing:
 		return "ok"
 	}
-	return "warn"
+	return "note"
 }
 
 // More returns the cause and the fix in one line.
@@ -133,19 +117,28 @@ func (p Case) More() string {
 // fields is a Case without its methods.
 type fields Case
 
-// encoded is a Case in JSON.
+// encoded is a Case in JSON, with the fields that follow from its severity.
 type encoded struct {
 	fields
-	Severity Severity `json:"severity"`
-	Fails    bool     `json:"fails_doctor"`
+	Level  string `json:"level"` // "bad", "warn" or ""
+	Urgent bool   `json:"urgent,omitempty"`
+	Fails  bool   `json:"fails_doctor"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (p Case) MarshalJSON() ([]byte, error) {
-	return json.Marshal(encoded{fields: fields(p), Severity: p.Severity(), Fails: p.Fails()})
+	e := encoded{fields: fields(p), Urgent: p.Pages(), Fails: p.Fails()}
+	switch {
+	case p.Pages(), p.Fails() && !p.Unbilled:
+		e.Level = "bad"
+	case p.Needy():
+		e.Level = "warn"
+	}
+	return json.Marshal(e)
 }
 
-// UnmarshalJSON implements json.Unmarshaler. What an earlier release has stored may have only a kind and a level.
+// UnmarshalJSON implements json.Unmarshaler. What an earlier release has stored has no severity, and may have only a kind
+// and a level.
 func (p *Case) UnmarshalJSON(text []byte) error {
 	var e struct {
 		encoded
@@ -153,10 +146,20 @@ func (p *Case) UnmarshalJSON(text []byte) error {
 	}
 	err := json.Unmarshal(text, &e)
 	*p = Case(e.fields)
-	p.Broken = e.Fails
 	if p.Code == "" {
 		p.Code = e.Kind
-		p.Broken = p.Level == Bad
+		e.Fails = e.Level == "bad"
+	}
+	switch {
+	case p.Severity != "":
+	case e.Urgent:
+		p.Severity = Page
+	case e.Fails:
+		p.Severity = Ticket
+	case e.Level != "":
+		p.Severity = Warning
+	default:
+		p.Severity = Note
 	}
 	return err
 }

@@ -57,6 +57,8 @@ type Kind struct {
 	Title, Cause string
 	// Answers are the ways in which a person settles its cases, in the order of their buttons: see Case.Offer.
 	Answers []*Answer
+	// Stops says, as a clause of the headline, how a case keeps rows from becoming items. "" if it doesn't.
+	Stops string
 	// Until says what ends a note that doesn't end by itself, as in "you resume it".
 	Until string
 	Topic
@@ -116,12 +118,6 @@ func (k *Kind) New(fix, format string, args ...any) Case {
 // Kind returns the case's entry of the catalogue.
 func (c Case) Kind() *Kind { return Lookup(c.Code) }
 
-// Pages reports whether the case needs somebody now.
-func (c Case) Pages() bool { return c.Severity() == Page }
-
-// Needy reports whether the case is more than a note.
-func (c Case) Needy() bool { return c.Fails() || c.Severity() == Warning }
-
 // Is reports whether a case is of one of the kinds.
 func (c Case) Is(kinds ...*Kind) bool {
 	return slices.ContainsFunc(kinds, func(k *Kind) bool {
@@ -130,36 +126,12 @@ func (c Case) Is(kinds ...*Kind) bool {
 	})
 }
 
-// As returns the case with another severity than its kind's.
+// As returns the case with another severity than its kind's. Only one that fails counts as Unbilled.
 func (c Case) As(s Severity) Case {
-	c.Urgent = s == Page
-	c.Broken = s == Page || s == Ticket && !c.Unbilled
-	switch {
-	case c.Broken:
-		c.Level = Bad
-	case s == Passing:
-		c.Level = Passed
-	case s == Note:
-		c.Level = Info
-	default:
-		c.Level = Warn
-	}
-	c.Unbilled = c.Unbilled && (s == Page || s == Ticket)
+	c.Severity = s
+	c.Unbilled = c.Unbilled && c.Fails()
 	return c
 }
 
 // Set gives a case that was added another severity than its kind's.
 func (c *Case) Set(s Severity) { *c = c.As(s) }
-
-// Severity returns whom the case needs.
-func (c Case) Severity() Severity {
-	switch {
-	case c.Urgent:
-		return Page
-	case c.Fails():
-		return Ticket
-	case c.Level == Warn || c.Level == Bad:
-		return Warning
-	}
-	return Note
-}

@@ -8,9 +8,9 @@ import (
 
 // The kinds of a check that fails.
 var (
-	Denied = Declare(Kind{Code: "unchecked.denied", Severity: Warning,
+	Denied = Health.Declare(Kind{Code: "unchecked.denied", Severity: Warning,
 		Title: "A check may not read what it needs", Cause: "The role lacks a privilege."})
-	Failed = Declare(Kind{Code: "unchecked.failed", Severity: Ticket,
+	Failed = Health.Declare(Kind{Code: "unchecked.failed", Severity: Ticket,
 		Title: "A check fails", Cause: "Postgres has answered with an error, or too late."})
 )
 

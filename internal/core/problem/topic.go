@@ -16,6 +16,7 @@ var (
 	Slots  = Topic{Check: "slots"}
 	Audits = Topic{Check: "audits"}
 	Bills  = Topic{Check: "bills"}
+	Health = Topic{Check: "health"}
 	Gaps   = Topic{Check: "not verified"}
 
 	Controls = Topic{Button: "Open the controls", Path: "/controls"}

@@ -15,11 +15,14 @@ var (
 // The problems of counting.
 var (
 	NoMeters = ofUsage.Declare(problem.Kind{Code: "usage.no_meters", Severity: problem.Page, Money: true,
+		Stops: "no relay has meters to count it",
 		Title: "No relay counts raw usage", Cause: "weir.usage has rows, and no relay has usage.meters."})
 	SourceFails = ofUsage.Declare(problem.Kind{Code: "usage.source", Severity: problem.Page, Money: true,
+		Stops: "a table can't be counted",
 		Title: "A source of usage can't be counted",
 		Cause: "An attached table or its view has changed, or may not be read."})
 	Lags = ofUsage.Declare(problem.Kind{Code: "usage.uncounted", Severity: problem.Page,
+		Stops: "no relay counts it",
 		Title: "Raw usage waits to be counted", Cause: "No relay has counted it for five minutes."})
 	Unwatched = ofUsage.Declare(problem.Kind{Code: "usage.unwatched", Severity: problem.Warning,
 		Title: "Writes to a table can escape", Cause: "An attached or subscribed table lacks a part of its set-up."})

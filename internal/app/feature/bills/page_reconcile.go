@@ -17,7 +17,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
@@ -145,15 +144,15 @@ func (d driftRow) Filter() url.Values {
 	return url.Values{"lane": {d.Exporter}, "customer": {d.Customer}, "meter": {d.Meter}, "from": {web.PlainText(d.Hour)}, "to": {web.PlainText(d.Hour.Add(time.Hour))}}
 }
 
-// Level returns how urgently the hour needs a person.
-func (d driftRow) Level() problem.Level {
+// Color returns the class by which the console shows the hour.
+func (d driftRow) Color() string {
 	switch {
 	case d.Explained:
-		return problem.Info
+		return ""
 	case d.Side == "unclear" && !d.Refused():
-		return problem.Warn
+		return "warn"
 	}
-	return problem.Bad
+	return "bad"
 }
 
 // Amount returns the size of the difference.

@@ -91,7 +91,7 @@ const mostTenants = 50
 
 // elsewhere returns the sentence that keeps an empty queue from being taken for an all-clear, or "".
 func elsewhere(others []problem.Case) string {
-	if slices.ContainsFunc(others, func(p problem.Case) bool { return p.Urgent }) {
+	if slices.ContainsFunc(others, problem.Case.Pages) {
 		return " But something else needs you now: run weir status."
 	}
 	if len(others) > 0 {

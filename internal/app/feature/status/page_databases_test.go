@@ -9,8 +9,8 @@ import (
 )
 
 func TestDatabaseWithOnlyAYoungWaitNeedsNobodyYet(t *testing.T) {
-	wait := problem.Case{Level: problem.Warn, UrgentAt: new(time.Now().Add(time.Minute))}
-	decision := problem.Case{Level: problem.Warn}
+	wait := problem.Case{Severity: problem.Warning, UrgentAt: new(time.Now().Add(time.Minute))}
+	decision := problem.Case{Severity: problem.Warning}
 	for name, tt := range map[string]struct {
 		needs []problem.Case
 		want  int

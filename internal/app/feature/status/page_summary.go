@@ -24,7 +24,7 @@ func (s *summary) Severity() problem.Severity {
 	case s.Overview == nil:
 		return problem.Note
 	case s.Need() != nil:
-		return s.Need().Severity()
+		return s.Need().Severity
 	case s.Overview.Err() != nil:
 		return problem.Warning
 	}
@@ -37,7 +37,7 @@ func (s *summary) Need() *problem.Case {
 	if len(needy) == 0 {
 		return nil
 	}
-	return new(slices.MaxFunc(needy, func(a, b problem.Case) int { return a.Severity().Compare(b.Severity()) }))
+	return new(slices.MaxFunc(needy, func(a, b problem.Case) int { return a.Severity.Compare(b.Severity) }))
 }
 
 // Oldest returns how long the oldest event has waited, or 0.

@@ -426,7 +426,7 @@ func (b Backlog) freeProblem() problem.Case {
 	if b.AwaitsRepair() {
 		p := b.kind().New(b.Advice(), format, b.Why())
 		p.Unbilled = false
-		return p.As(b.kind().Severity)
+		return p
 	}
 	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
 	return b.kind().New("No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why()).As(problem.Note)

@@ -56,9 +56,11 @@ const tableStays = "Your table stays as it is. This can't be undone."
 // Why a table's usage isn't billed. Each is named after its Backlog's Reason.
 var (
 	Unrecorded = topic.Declare(problem.Kind{Code: "tables.unrecorded", Severity: problem.Page, Money: true,
+		Stops: "weir's triggers on a table are off or not set up",
 		Title: "weir may not have seen all writes to the table",
 		Cause: "Its triggers are or were off, or its existing rows aren't read yet."})
 	Unreadable = topic.Declare(problem.Kind{Code: "tables.unreadable", Severity: problem.Page, Money: true,
+		Stops: "a meter's SQL fails",
 		Title: "The meter's SQL fails", Cause: "It raises an error for some rows, or names a column that is gone."})
 	lockedRows = topic.Declare(problem.Kind{Code: "tables.locked", Severity: problem.Ticket, Money: true,
 		Title: "A table that the meter's SQL reads was locked",

@@ -20,6 +20,7 @@ var topic = problem.Topic{Check: "subscriptions"}
 // The problems of outbox tables and other subscriptions.
 var (
 	Failing = topic.Declare(problem.Kind{Code: "subscription.failing", Severity: problem.Page,
+		Stops: "the rows of a table don't become items",
 		Title: "A table's rows don't become items",
 		Cause: "The table, its view or its grants no longer fit the settings."})
 	Backlogged = topic.Declare(problem.Kind{Code: "subscription.pending", Severity: problem.Note,
@@ -67,7 +68,6 @@ func (in Inspector) checkSubscriptions(ctx context.Context, cases *problem.Found
 			found := cases.Add(RowsHeld, "correct the rows or their mapping; weir subscriptions lists them",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = in.mayCarryUsage(ctx, s.Name)
-			found.Set(problem.Ticket)
 			if len(s.Sample) > 0 {
 				found.Text += sanitize.Line(", such as the row " + s.Sample[0].Key + ": " + s.Sample[0].Error)
 			}

@@ -36,7 +36,7 @@ UPDATE weir.deliveries SET state = 'accepted', provider_ref = 'duplicate?', acce
 		if len(found) != 1 {
 			t.Fatalf("%+v: got %+v", c, found)
 		}
-		if found[0].Severity() != c.want {
+		if found[0].Severity != c.want {
 			t.Errorf("%+v: got %+v", c, found[0])
 		}
 	}

@@ -20,8 +20,8 @@ func TestCasesBecomeTicketsOnceTheyHaveLasted(t *testing.T) {
 	} {
 		now := since.Add(lasted)
 		for i, p := range append(findings.Cases("Stripe", 10, now), failing.Problem("stripe", "Stripe", now)) {
-			if p.Severity() != want[i] {
-				t.Errorf("after %v, %s is a %s, want a %s", lasted, p.Code, p.Severity(), want[i])
+			if p.Severity != want[i] {
+				t.Errorf("after %v, %s is a %s, want a %s", lasted, p.Code, p.Severity, want[i])
 			}
 		}
 	}
