@@ -31,7 +31,7 @@ func (d *invoicedDay) holdOverRenewal(record func(*invoicedDay, time.Duration, s
 }
 
 func (d *invoicedDay) sayBothAreMeant() {
-	answer := advised(d.need("payers.two_subscriptions", "30000 of tokens waits"), "`weir (usage settle .*?)`")
+	answer := advised(d.need("payers.two_subscriptions", "30,000 of tokens waits"), "`weir (usage settle .*?)`")
 	d.yes(append(strings.Fields(answer), "--reason", "an add-on")...).wants(exitOK, "dismissed")
 }
 

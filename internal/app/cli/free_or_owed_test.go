@@ -99,7 +99,7 @@ func TestUsageThatNoInvoiceBillsIsNamedUntilItIsAnswered(t *testing.T) {
 			d.has("cus_right 1000", `SELECT string_agg(customer || ' ' || (result ->> 'invoiced'), ', ')
 				FROM weir.invoice_lines WHERE meter = 'tokens' AND status = 'equal' AND invoice <> ''`)
 
-			amounts := []string{"5000 `tokens` of `cus_none`", "4000 `tokens` of `cus_plan`"}
+			amounts := []string{"5,000 `tokens` of `cus_none`", "4,000 `tokens` of `cus_plan`"}
 			question := d.asksOnce(amounts...)
 			d.run("doctor").wants(exitFindings, "cus_none", "cus_plan", "usage.unbilled.free")
 			d.showsUnbilled("status", "payers.no_price cus_plan 4,000", "payers.no_subscription cus_none 5,000")
@@ -123,11 +123,11 @@ func TestOwedUsageWithoutASubscriptionEndsWithTheAdvisedCommand(t *testing.T) {
 	d.enqueueTokens(3*time.Hour, "none", 5000)
 	d.sendAt(4 * time.Hour)
 	d.compareNow()
-	question := d.asksOnce("5000 `tokens` of `cus_none`")
+	question := d.asksOnce("5,000 `tokens` of `cus_none`")
 
 	d.ask(time.Since(d.zero), http.MethodPost, "/v1/subscriptions", "customer=cus_none&items[0][price]="+d.price("tokens"))
 	d.compareNow()
-	d.asksOnce("5000 `tokens` of `cus_none`")
+	d.asksOnce("5,000 `tokens` of `cus_none`")
 	command := strings.Fields(advised(question, "`weir (invoices write-off .*?)`"))
 	d.yes(append(command, "--reason", "invoice 17")...).wants(exitOK)
 	d.compareNow()

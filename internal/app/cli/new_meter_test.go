@@ -57,7 +57,7 @@ func TestAdviceAboutAMeterThatComesAfterItsUsage(t *testing.T) {
 		d.run("requeue", "--yes", "--token", token, "--reason", "as advised").wants(exitOK)
 		d.compareNow()
 		d.compareNow()
-		d.run("status").wants(exitOK, "the subscription had no price for it: 6000 `calls`")
+		d.run("status").wants(exitOK, "the subscription had no price for it: 6,000 `calls`")
 	})
 }
 

@@ -30,7 +30,7 @@ func TestUsageOfVoidInvoicesIsNamedWithoutAPolicy(t *testing.T) {
 	}
 	d.compareNow()
 	d.compareNow()
-	d.need("invoice.void", "isn't billed, since its invoice is void", "9000 of", "usage.unbilled.void")
+	d.need("invoice.void", "isn't billed, since its invoice is void", "9,000 of", "usage.unbilled.void")
 	if needs := d.needs(); len(needs) != 1 || needs[0].Pages() {
 		t.Errorf("want one ticket, got %+v", needs)
 	}

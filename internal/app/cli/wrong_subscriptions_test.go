@@ -98,7 +98,7 @@ func TestOlderOfTwoSubscriptionsEndsWithItsUsageBilled(t *testing.T) {
 			record(d, 4*time.Hour, "c", 1300)
 			d.db.Exec(t, relistSQL)
 			d.sendAt(5 * time.Hour)
-			d.need("payers.two_subscriptions", "1300 of tokens waits", "if that one has to go instead", "weir invoices carry")
+			d.need("payers.two_subscriptions", "1,300 of tokens waits", "if that one has to go instead", "weir invoices carry")
 
 			d.ask(6*time.Hour, http.MethodDelete, "/v1/subscriptions/"+older.ID, "")
 			d.db.Exec(t, relistSQL)

@@ -56,7 +56,7 @@ func (b wrongBill) problem() problem.Case {
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand
-	p := fault.kind.New(fix, "For %s, %s of `%s` %s.", whom, b.lacks.Abs(), b.Meter, fault.what)
+	p := fault.kind.New(fix, "For %s, %s of `%s` %s.", whom, units.Thousands(b.lacks.Abs().String()), b.Meter, fault.what)
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(len(b.lines)) + " " + p.Text
 	}

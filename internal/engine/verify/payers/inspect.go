@@ -2,7 +2,9 @@ package payers
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
@@ -78,7 +80,7 @@ func (in Inspector) checkUnclaimed(ctx context.Context, cases *problem.Found, la
 				"during the subscription, bill by hand only what `weir explain` still shows as free after that, unless somebody has billed it; if the usage is meant to be free, cancel the "+
 				"subscription, or set paying to NULL and leave the meter out of the column meters",
 			"customer %s has a subscription that charges for %s, but paying is false for all of its tenants, "+
-				"so %s of it isn't billed", u.Customer, u.Meter, u.Amount)
+				"so %s of it isn't billed", u.Customer, u.Meter, units.Thousands(fmt.Sprint(u.Amount)))
 		p.Subject = problem.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
 		p.Amount = u.Amount.String()
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/problem"
@@ -90,7 +91,7 @@ func questionText(questions []problem.Case) string {
 		if q.Customer != "" {
 			whose = "`" + q.Customer + "`"
 		}
-		amounts[kind] = append(amounts[kind], fmt.Sprintf("%s `%s` of %s", q.Amount, q.Meter, whose))
+		amounts[kind] = append(amounts[kind], fmt.Sprintf("%s `%s` of %s", units.Thousands(fmt.Sprint(q.Amount)), q.Meter, whose))
 	}
 	text := "No invoice will bill some usage, and nobody has said that it is free."
 	for _, kind := range kinds {

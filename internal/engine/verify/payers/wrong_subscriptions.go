@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/machine"
@@ -157,10 +158,10 @@ func newcomers(o periods.Overlap) (subscriptions, prices []string) {
 func doubledAmounts(o periods.Overlap) (text string) {
 	for _, d := range o.Doubled {
 		if !d.Sent.IsZero() {
-			text += fmt.Sprintf("; %s of %s is already on both", d.Sent, d.Meter)
+			text += fmt.Sprintf("; %s of %s is already on both", units.Thousands(fmt.Sprint(d.Sent)), d.Meter)
 		}
 		if !d.Waiting.IsZero() {
-			text += fmt.Sprintf("; %s of %s waits", d.Waiting, d.Meter)
+			text += fmt.Sprintf("; %s of %s waits", units.Thousands(fmt.Sprint(d.Waiting)), d.Meter)
 		}
 	}
 	if o.Holds {

@@ -115,7 +115,7 @@ func (f *Findings) differingHours(provider string, most int64) problem.Case {
 		if f.Differ == 1 {
 			who = provider
 		}
-		amount := fmt.Sprintf("%s `%s`", d.Surplus.Abs(), d.Meter)
+		amount := fmt.Sprintf("%s `%s`", units.Thousands(d.Surplus.Abs().String()), d.Meter)
 		switch {
 		case d.Refusal != "":
 			examples += who + " may have dropped " + amount + " (" + d.Refusal + ")"
@@ -144,7 +144,7 @@ func (f *Findings) MayBeDropped() string {
 	var amounts []string
 	for _, u := range f.Unvouched {
 		items += u.Items
-		amounts = append(amounts, fmt.Sprintf("%s of %s", u.Amount, u.Meter))
+		amounts = append(amounts, fmt.Sprintf("%s of %s", units.Thousands(fmt.Sprint(u.Amount)), u.Meter))
 	}
 	return fmt.Sprintf("Stripe may have dropped %s (%s).", units.Agreeing(items, "item", "items"), strings.Join(amounts, ", "))
 }
