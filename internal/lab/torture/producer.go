@@ -136,7 +136,9 @@ func (tx *Transaction) enqueue(ctx context.Context, t pgx.Tx, items []Item) erro
 			continue
 		}
 		if items[i].Flaw == noValue {
-			if _, err := t.Exec(ctx, plainSQL, item.TenantKey, item.SubjectRef, item.Mode, item.MappingVersion, item.Payload, item.OrderKey); err != nil {
+			_, err := t.Exec(ctx, plainSQL, item.TenantKey, item.SubjectRef, item.Mode, item.MappingVersion, item.Payload,
+				item.OrderKey, item.Source)
+			if err != nil {
 				return err
 			}
 			continue
@@ -150,11 +152,11 @@ func (tx *Transaction) enqueue(ctx context.Context, t pgx.Tx, items []Item) erro
 	return err
 }
 
-// Package outbox refuses items that can never be sent. A plain INSERT, as in other languages, accepts and quarantines
-// them.
+// Package outbox refuses items that can never be sent. A plain INSERT, as in other languages, accepts them, and the
+// relay quarantines them.
 const plainSQL = `
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, order_key)
-VALUES ($1, $2, $3, $4, $5, nullif($6, ''))
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, order_key, source)
+VALUES ($1, $2, $3, $4, $5, nullif($6, ''), nullif($7, ''))
     ON CONFLICT DO NOTHING`
 
 // enqueueOne commits one valid item as a target for a strike, and returns its identifier and a log position after its
