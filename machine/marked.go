@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/base/server"
 )
 
 // A claim that the client gives up may commit all the same, and then nobody has its items until their leases expire. If

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // When the database's clock leaps, every relay's report is suddenly old. Idle relays renew theirs with the next check.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // makeCopies makes all copies at one moment of the life of the original, which runs on bin.

@@ -21,9 +21,9 @@ import (
 	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 

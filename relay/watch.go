@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/server"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/onpurpose"
-	"github.com/weir-relay/weir/internal/core/server"
 	"github.com/weir-relay/weir/internal/engine/deliver/due"
 	"github.com/weir-relay/weir/internal/engine/deliver/presence"
 	"github.com/weir-relay/weir/internal/engine/deliver/takeover"

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // What a person has to fix ends Run, with a hint.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/tool"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // patience is how long a test waits for what must happen in the end.

@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/tool"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

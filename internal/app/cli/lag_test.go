@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	relays "github.com/weir-relay/weir/internal/lab/process"
+	relays "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // lagging is a server of its own, with relays in processes of their own.

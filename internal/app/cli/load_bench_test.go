@@ -13,8 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	weirprocess "github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/postgres"
+	weirprocess "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // BenchmarkFiles loads a file into an empty database, and then copies the resulting rows into another with a bare COPY.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // relayProcess runs weir run with the text of a configuration and more settings, until it is killed or the test ends.

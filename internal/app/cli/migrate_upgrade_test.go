@@ -67,7 +67,7 @@ func TestUpgradeNamesOnlyTheStepsThatApply(t *testing.T) {
 		table   = `usage: {meters: {n: {%s}}, tables: {calls: {tenant: who, meters: {n: {%s}}, %s}}}`
 		emptied = `subscriptions: {calls: {table: public.calls, order_by: n, after_move: delete, %s
 			items: {stripe: {where: n > 0, payload: "'{}'", tenant_key: who, mode: test}}}}`
-		item    = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
+		item = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 			VALUES ('t', gen_random_uuid(), 'test', '%s',
 			jsonb_build_object('customer', 'cus_1', 'meter', 'n', 'value', '%s', 'timestamp', now()));`
 		tried = `UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_token = 1, attempts = 1,

@@ -25,8 +25,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/kafkatest"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/postgres"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/migrations"
 )
 

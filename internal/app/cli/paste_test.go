@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/machine"
 )
 

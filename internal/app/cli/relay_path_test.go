@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // The outbox's quick start brings a row to Stripe and one to its receiver, and leaves nothing running. Before its last

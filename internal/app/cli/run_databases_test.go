@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // sharedAccount returns a sandbox with the meter tokens, and its URL.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // ownServer returns a server without weir's schema that the test may reconfigure, and a function that runs SQL there.

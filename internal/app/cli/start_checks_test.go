@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // A relay that comes up before Postgres refuses what it would have refused at once, and otherwise bills as usual.

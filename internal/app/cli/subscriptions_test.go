@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/migrations"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // A relay that is killed again and again bills each row once: what is inserted, counted, emitted and billed is one number.

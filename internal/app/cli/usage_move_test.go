@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	lab "github.com/weir-relay/weir/internal/lab/process"
+	lab "github.com/weir-relay/weir/internal/trial/process"
 )
 
 // twoShards is the databases a and b, which bill to one sandbox.

@@ -9,7 +9,7 @@ import (
 
 var (
 	joinedWords = regexp.MustCompile(`^[a-z]+([_.-][a-z]+)*$`)
-	plainWord = regexp.MustCompile(`[a-z]+`)
+	plainWord   = regexp.MustCompile(`[a-z]+`)
 )
 
 // OwnWords reports whether a text is a name of only such words as weir publishes: in the reference of its settings, in

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 func TestFirstRequestsAfterARestartWork(t *testing.T) {

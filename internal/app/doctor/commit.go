@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/base/server"
 )
 
 // commit is the check of weir doctor that a commit completes. If a synchronous standby is gone, everything else works,

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/base/server"
 )
 
 // roles says who runs weir doctor, and whose privileges it judges.

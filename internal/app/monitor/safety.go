@@ -8,12 +8,12 @@ import (
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/closing"
 	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/unvouched"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 func must(t *testing.T, err error) {

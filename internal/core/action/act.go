@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 

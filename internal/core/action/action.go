@@ -20,7 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/base/server"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 

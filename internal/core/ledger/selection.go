@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 	"github.com/weir-relay/weir/machine"
 )
 

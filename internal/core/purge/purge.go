@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // Store is a database whose items are removed.

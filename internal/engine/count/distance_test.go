@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // noteRests keeps the rest that the latest pass has stored.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // The problems of single items. The relays themselves report those that they can't claim or settle.

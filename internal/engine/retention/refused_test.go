@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // An item that can't be deleted keeps no other, and goes once it can.

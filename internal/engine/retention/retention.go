@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 

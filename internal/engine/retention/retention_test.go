@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -25,7 +25,7 @@ type ban struct {
 	why      string
 }
 
-// bans lists the imports that would do harm. All other imports are allowed.
+// bans lists the imports that would do harm, although the ranks allow them. All other imports are allowed.
 var bans = []ban{
 	{
 		packages: "./outbox/... ./usage ./inbox",
@@ -33,24 +33,9 @@ var bans = []ban{
 		why:      "applications import this package, and must not be linked with the relay",
 	},
 	{
-		packages: "./internal/base/...",
-		imports:  "./... !./internal/base/...",
-		why:      "every package may use this one, including those that applications import",
-	},
-	{
 		packages: "./internal/core/...",
-		imports:  "./... !./internal/core/... !./internal/base/... !./machine",
+		imports:  "./... !./internal/core/... !./internal/rows/... !./internal/base/... !./machine",
 		why:      "the shared parts lie below the engines that share them",
-	},
-	{
-		packages: "./machine/... ./migrations/...",
-		imports:  "./exporter/... ./relay ./replication/... ./usage ./internal/engine/... ./internal/providers/...",
-		why:      "the schema and an item's states are what the other parts agree on, so they depend on none of them",
-	},
-	{
-		packages: "./... !./ !./internal/app/... !./internal/lab/... !./weirtest",
-		imports:  "./internal/app/...",
-		why:      "the engines and shared parts work without the program's commands, pages and settings file",
 	},
 	{
 		packages: "./internal/app/... !./internal/app/cli",
@@ -151,8 +136,9 @@ var bans = []ban{
 		packages: "./exporter/*/sandbox/... ./internal/providers/*/sandbox/... " +
 			"./internal/lab/torture/judge ./internal/lab/torture/stage " +
 			"./internal/lab/torture/invoices ./internal/lab/torture/shards ./internal/lab/torture/year",
-		imports: "./... !./exporter/*/sandbox/... !./internal/providers/*/sandbox/... !./internal/lab/... !./internal/base/wait",
-		why:     "a sandbox or a model that shared code with weir would share its mistakes",
+		imports: "./... !./exporter/*/sandbox/... !./internal/providers/*/sandbox/... !./internal/lab/... !./internal/base/wait " +
+			"!./internal/trial/postgres !./internal/trial/process !./internal/trial/proxy !./internal/trial/localhttp",
+		why: "a sandbox or a model that shared code with weir would share its mistakes",
 	},
 	{
 		packages: "./... !./exporter/*/... !./internal/providers/... !./internal/lab/...",
@@ -199,7 +185,7 @@ func matchesPattern(pattern, name string) bool {
 // binary is what must not get into the program, with what lies below it.
 var binary = []struct{ imported, why string }{
 	{"testing", "tests stay tests"},
-	{module + "internal/lab/pgtest", "tests stay tests"},
+	{module + "internal/lab", "tests stay tests"},
 	{"github.com/twmb/franz-go/pkg/kfake", "it is a broker for tests"},
 	{"github.com/cloudevents", "it panics at some events"},
 	{"gorm.io", "it is for producers"},

@@ -12,14 +12,14 @@ import (
 
 // environment lists the packages that may read the process's environment.
 var environment = map[string]string{
-	"internal/app/cli":      "Main hands it to what reads the settings",
-	"internal/lab/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
-	"internal/lab/pgtest":   "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
-	"internal/lab/effort":   "WEIR_TEST_FULL: likewise",
-	"internal/lab/rabbit":   "WEIR_TEST_RABBITMQ: likewise",
-	"examples/saas":         "it is an application",
-	"internal/base/connect": "PGSSLMODE and PGSERVICE: it must see what the driver sees",
-	"internal/lab/loopback": "it leaves alone the hosts that such variables name",
+	"internal/app/cli":        "Main hands it to what reads the settings",
+	"internal/trial/postgres": "WEIR_POSTGRES_BIN, and what the server's programs inherit",
+	"internal/lab/pgtest":     "WEIR_TEST_POSTGRES: go test hands no arguments to the packages it tests",
+	"internal/lab/effort":     "WEIR_TEST_FULL: likewise",
+	"internal/lab/rabbit":     "WEIR_TEST_RABBITMQ: likewise",
+	"examples/saas":           "it is an application",
+	"internal/base/connect":   "PGSSLMODE and PGSERVICE: it must see what the driver sees",
+	"internal/lab/loopback":   "it leaves alone the hosts that such variables name",
 }
 
 // reads are the functions of package os that look at the environment or change it.
@@ -33,7 +33,7 @@ var connecting = map[string]string{
 	"internal/lab/torture/year":     "it plays the application, and shares no code with weir",
 	"internal/lab/torture/stage":    "it prepares the simulations' databases, and shares no code with weir",
 	"internal/base/connect":         "the other packages connect through this one: to the primary, with weir's settings, and without functions that others may have planted",
-	"internal/lab/postgres":         "it starts the server, and checks whether that responds",
+	"internal/trial/postgres":       "it starts the server, and checks whether that responds",
 	"internal/lab/pgtest":           "tests connect like any other program",
 	"internal/lab/torture":          "its connections are producers', or break on purpose",
 }
@@ -45,9 +45,9 @@ var connects = []string{"Connect", "ConnectConfig", "ConnectWithOptions", "New",
 var starting = map[string]string{
 	"internal/base/crash":     "the other packages start goroutines through this one, which logs panics",
 	"exporter/stripe/sandbox": "it shares nothing with weir",
-	"internal/lab/process":    "it runs a relay, and isn't one",
-	"internal/lab/postgres":   "the same, for a server",
-	"internal/lab/demo":       "the same, for a person who watches",
+	"internal/trial/process":  "it runs a relay, and isn't one",
+	"internal/trial/postgres": "the same, for a server",
+	"internal/trial/demo":     "the same, for a person who watches",
 	"internal/trial/measure":  "the same, for figures",
 }
 

@@ -22,9 +22,9 @@ var owners = []struct {
 	why  string
 }{
 	{"machine", "", "it moves items from state to state"},
-	{"internal/core/stuckrows", "", "it finds out why the database refuses to change an item, and records that"},
+	{"internal/rows/stuckrows", "", "it finds out why the database refuses to change an item, and records that"},
 	{"internal/core/audit", "", "it compares the two rows of each item, and keeps the progress of shared jobs"},
-	{"internal/core/lostcommits", "", "it only reads which items are in doubt"},
+	{"internal/rows/lostcommits", "", "it only reads which items are in doubt"},
 	{"internal/core/tenanthold", "", "it keeps the standing holds, and finds their items for package machine"},
 	{"internal/core/purge", "", "it removes and packs finished items"},
 	{"internal/app/doctor", "outbox", "it enqueues an item for a rehearsal, which it rolls back"},

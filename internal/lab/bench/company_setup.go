@@ -19,10 +19,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/retention"
-	"github.com/weir-relay/weir/internal/lab/localhttp"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // All customers subscribe on January 1, or on February 1 if the company is young.

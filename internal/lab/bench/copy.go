@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // Copy is how long other tenants' usage waits behind one large COPY. Times are in milliseconds.

@@ -8,8 +8,8 @@ import (
 	"os"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // MeasureCost drains backlogs with relays, and adds up the cost of each process.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // usageRig is what the benchmark of usage measures on: a rig that knows how many rows of raw usage it has inserted.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // MeasureDrain measures how fast backlogs drain, in turns with weir and with the bare SQL statements (the ceiling).

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // LatencyOptions set the load.

@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"os"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // pair is the guide's set-up: two relays in the guide's roles, with the settings that weir init writes for a table.

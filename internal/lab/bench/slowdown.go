@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // Ingest is how fast producers insert raw usage in one way. A relay costs them twice: Postgres reads their WAL for its

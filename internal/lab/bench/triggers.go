@@ -11,8 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // TriggersOptions are those of MeasureTriggers.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/runbook"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

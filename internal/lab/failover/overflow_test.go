@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 var seed = flag.Uint64("seed", 1, "decides the customers and values of TestNewPrimaryUnderOverflow")

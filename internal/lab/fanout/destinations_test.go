@@ -21,10 +21,10 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/rabbit"
 	"github.com/weir-relay/weir/internal/lab/tool"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // destination is what a lane sends to, with its consumer.

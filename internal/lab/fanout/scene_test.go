@@ -14,8 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/loopback"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // scene is a database with two relays, which have a lane for each destination.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // Through a switchover, a failover that loses commits, and the return of the failed member, Stripe bills what was sold.

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // cpu returns the CPU time that all of Postgres and the peer's process have used.

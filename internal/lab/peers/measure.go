@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/peers/checkout"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // measure measures all peers in turns: in each round, each has a turn for each rate, and one each for a busy server,

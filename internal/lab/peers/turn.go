@@ -17,7 +17,7 @@ import (
 	"github.com/riverqueue/river"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // turn is one measurement of a peer, in its own database.

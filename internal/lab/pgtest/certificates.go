@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // Certificates are the files with which a server and its clients prove themselves to each other.

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/tool"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // Cluster starts a server for this test alone, which may crash and restart it. The server is stopped when the test

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/migrations"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // Pooler starts a PgBouncer in front of the server of rawURL, and returns a connection string through it, for the user

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // preparedVariable has the postgres.Files of the server that Prepare has made, as JSON.

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/releases"
+	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/migrations"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }

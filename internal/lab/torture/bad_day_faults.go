@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // These are the bounds of a bad day.

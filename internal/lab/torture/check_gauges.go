@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // This file compares the relays' lag and latency on a bad day with what the producers and the receiver saw.

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/process"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // relay is one of the relays of make torture: one process at a time, with its own links.

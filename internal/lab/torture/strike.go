@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // strikes plays one track of a plan of make torture: its faults (strikes), one after the other.

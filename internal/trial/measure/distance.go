@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/proxy"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // putAtDistance makes each round trip between the server and the relays that start from now on take so much longer.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // Each third of a soak has its own trouble, so that the report over time tells their effects apart: a kill in the middle

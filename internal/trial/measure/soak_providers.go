@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/localhttp"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 // usageProvider is the sandbox to which a soak sends raw usage.

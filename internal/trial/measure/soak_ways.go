@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/localhttp"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 // soakWay is a way of events into weir, with their destination.

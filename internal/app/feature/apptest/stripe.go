@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/providers/stripe/experiments"
+	"github.com/weir-relay/weir/internal/trial/experiments"
 )
 
 func stripeCommand() *kit.Command {

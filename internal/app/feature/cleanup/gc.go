@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purge"
 	"github.com/weir-relay/weir/internal/core/purpose"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // gcCommand returns weir gc, which removes items that finished long ago.

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/engine/collect/bulk"
-	"github.com/weir-relay/weir/internal/lab/sample"
+	"github.com/weir-relay/weir/internal/trial/sample"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"
 )

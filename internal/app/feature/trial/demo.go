@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/lab/demo"
+	"github.com/weir-relay/weir/internal/trial/demo"
 )
 
 // demoCommand returns weir demo.

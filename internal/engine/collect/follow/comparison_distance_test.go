@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/proxy"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // At this distance, the round trips of a portion alone take longer than portionTime. That is no reason for smaller

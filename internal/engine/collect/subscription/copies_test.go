@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // A backup goes on by itself. A dump stops until the documented statements have run. Each row is one item in both.

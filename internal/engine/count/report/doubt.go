@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 )
 
 // Doubt is how many items of a meter's windows are in doubt after a failover, and the first of them.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/server"
+	"github.com/weir-relay/weir/internal/base/server"
 )
 
 // HalfSent frees the locks of a relay that has vanished or frozen in the middle of a request, which no timeout of

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 )
 
 // uncorrectedSQL describes the hours of a lane's first $2 items in doubt. It counts those apart that still differ although

@@ -12,10 +12,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/lostcommits"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/core/provider"
 	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/rows/lostcommits"
 )
 
 // doubtTakes is how long the provider's sums may take to resolve items in doubt.

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.

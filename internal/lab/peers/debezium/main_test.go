@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/peers/checkout"
-	"github.com/weir-relay/weir/internal/lab/postgres"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 var weirProgram = flag.String("weir", "", "weir's executable (default: compile this checkout)")

@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
-	"github.com/weir-relay/weir/internal/lab/process"
+	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // product is weir, Debezium or River.

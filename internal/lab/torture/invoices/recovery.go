@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/lab/postgres"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // RunRecovery plays the second part of a seed, and judges its invoices. It bills at Stripe, whatever Options.Provider is.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 func newGate(b biller, now func() time.Time) *gate {

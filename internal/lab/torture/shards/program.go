@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/lab/process"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // settings shorten weir's waits, which would be most of a seed's time.

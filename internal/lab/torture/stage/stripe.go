@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/lab/localhttp"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 // Key is the sandbox's live key.

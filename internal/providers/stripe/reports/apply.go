@@ -15,9 +15,9 @@ import (
 
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/core/fanout"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 

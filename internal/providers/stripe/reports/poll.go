@@ -14,11 +14,11 @@ import (
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // Poller asks Stripe for the reports of each meter, for installations that webhooks can't reach. Reports of events

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/experiments"
+	"github.com/weir-relay/weir/internal/trial/experiments"
 )
 
 // tape has all that a story needs to be played again without a server.

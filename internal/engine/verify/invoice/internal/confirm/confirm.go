@@ -11,11 +11,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 const (

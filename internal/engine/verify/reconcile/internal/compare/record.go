@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
 

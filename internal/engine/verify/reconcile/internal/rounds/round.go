@@ -6,10 +6,10 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/stuckrows"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
+	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // Round is one round, once it has reached all databases.
