@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -124,5 +125,20 @@ func TestUnreachable(t *testing.T) {
 		if err := migrations.Up(t.Context(), url); err == nil || !strings.HasPrefix(err.Error(), "migrate: ") {
 			t.Errorf("%s: want an error of migrate, got %v", url, err)
 		}
+	}
+}
+
+// The release's relays would never send an item that is parked.
+func TestDownReleasesParkedItems(t *testing.T) {
+	t.Parallel()
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) VALUES ('t', 'r', 'test', '{}')`)
+	db.Exec(t, `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + $1::interval`, onpurpose.Park)
+	if err := migrations.DownTo(t.Context(), db.URL(), 130); err != nil {
+		t.Fatal(err)
+	}
+	var due bool
+	if err := db.Pool().QueryRow(t.Context(), `SELECT next_attempt_at <= now() FROM weir.deliveries`).Scan(&due); err != nil || !due {
+		t.Errorf("the item is still parked: %v", err)
 	}
 }

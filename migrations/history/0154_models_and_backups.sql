@@ -217,6 +217,11 @@ CREATE OR REPLACE TRIGGER record INSTEAD OF INSERT ON weir.new_usage FOR EACH RO
 
 -- +goose Down
 
+-- Earlier relays release no parked item. They judge it again when it is due.
+UPDATE weir.deliveries
+   SET from_state = state, next_attempt_at = now()
+ WHERE open AND state = 'pending' AND next_attempt_at > now() + interval '100 years';
+
 -- +goose StatementBegin
 DROP TRIGGER IF EXISTS record ON weir.new_usage;
 
