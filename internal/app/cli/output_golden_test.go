@@ -124,6 +124,7 @@ var masks = []struct{ pattern, by string }{
 func TestOutput(t *testing.T) {
 	withinOneHour(t)
 	b := newBilling(t, sandbox.Config{})
+	b.env = append(b.env, "WEIR_HTTP_LISTEN=127.0.0.1:1") // another test's relay may have the default
 	// Problems are sorted by their deadlines. Without edges, the end of the month is one.
 	b.db.Exec(t, `INSERT INTO weir.edges SELECT tenant, date_trunc('hour', now()) + days * interval '1 day'
 		FROM unnest('{t,t1,cus_1,cus_2,cus_3,cus_4,cus_5,cus_6}'::text[]) tenant, unnest('{-9,9}'::int[]) days`)
