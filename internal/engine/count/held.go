@@ -27,16 +27,16 @@ var holds = map[string]*Hold{}
 
 // The answers to held usage.
 var (
-	writeOff   = &problem.Answer{Verb: "write off", Command: "usage write-off"}
-	sameEvents = &problem.Answer{Verb: "bill once", Command: "usage settle --why " + TwoWays + " --events same",
+	writeOffHeld = &problem.Answer{Verb: "write off", Command: "usage write-off"}
+	sameEvents   = &problem.Answer{Verb: "bill once", Command: "usage settle --why " + TwoWays + " --events same",
 		Title: "These are the same events", Effect: "weir drops the copies, takes back those that it has sent, and bills all other usage."}
 	differentEvents = &problem.Answer{Verb: "bill both", Command: "usage settle --why " + TwoWays + " --events different",
 		Title: "These are different events", Effect: "weir bills both ways, and never asks again for this meter."}
 )
 
 func declareHold(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
-	if strings.Contains(fix, "`weir "+writeOff.Command) { // a button does only what the advice names
-		answers = append(answers, writeOff)
+	if strings.Contains(fix, "`weir "+writeOffHeld.Command) { // a button does only what the advice names
+		answers = append(answers, writeOffHeld)
 	}
 	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause, Answers: answers})
 	holds[code] = &Hold{Kind: kind, Fix: fix}
@@ -45,7 +45,7 @@ func declareHold(code, title, cause, fix string, answers ...*problem.Answer) *Ho
 
 // waivable is declareHold for usage that a person may also give up.
 func waivable(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
-	h := declareHold(code, title, cause, fix, append(answers, writeOff)...)
+	h := declareHold(code, title, cause, fix, append(answers, writeOffHeld)...)
 	h.offersWriteOff = true
 	return h
 }
