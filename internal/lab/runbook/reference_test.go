@@ -23,9 +23,6 @@ const introduction = `# Problems
 [severe](../guide/5-watching.md) than its code. "Money" means that usage stays unbilled until somebody acts.
 
 <!-- go generate ./internal/lab/runbook -->
-
-| code, linked to further steps | severity | meaning, and *answers* |
-| --- | --- | --- |
 `
 
 // The reference has every kind of the catalogue, and the runbook no steps for a family that is gone.
@@ -35,9 +32,13 @@ func TestReferenceIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := introduction
-	for _, k := range problem.Catalogue() {
-		family, _, _ := strings.Cut(k.Code, ".")
-		want += row(k, sections[family].Anchor)
+	for _, severity := range []problem.Severity{problem.Page, problem.Ticket, problem.Warning, problem.Note} {
+		want += fmt.Sprintf("\n## Usually a %s\n\n| code, linked to further steps | meaning, and *answers* |\n| --- | --- |\n", severity)
+		for _, k := range problem.Catalogue() {
+			if family, _, _ := strings.Cut(k.Code, "."); k.Severity == severity {
+				want += row(k, sections[family].Anchor)
+			}
+		}
 	}
 	for name := range sections {
 		if !strings.HasPrefix(name, "Weir") && !strings.Contains(want, `id="`+name+".") {
@@ -61,11 +62,10 @@ func row(k *problem.Kind, steps string) string {
 	if steps != "" {
 		code = "[" + code + "](../runbook.md#" + steps + ")"
 	}
-	severity := string(k.Severity)
+	meaning := k.Title // its Cause would nearly double the page, and the console's queue shows that
 	if k.Money {
-		severity += ", money"
+		meaning += " (money)"
 	}
-	meaning := k.Title // its Cause would nearly double the page, and weir status has that of each case
 	var verbs []string
 	for _, a := range k.Answers {
 		verbs = append(verbs, a.Verb)
@@ -73,5 +73,5 @@ func row(k *problem.Kind, steps string) string {
 	if verbs != nil {
 		meaning += ": *" + strings.Join(verbs, ", ") + "*"
 	}
-	return fmt.Sprintf("| <a id=%q></a>%s | %s | %s\n", k.Code, code, severity, meaning)
+	return fmt.Sprintf("| <a id=%q></a>%s | %s\n", k.Code, code, meaning)
 }
