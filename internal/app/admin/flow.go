@@ -39,8 +39,7 @@ type Flow struct {
 	billing   provider.Provider // of the lanes that relays run, or else of the settings
 	types     laneTypes
 	controls  map[string]control.Lane
-	mutedRole string     // see monitor.MutedRole; only read if all relays have fallen silent
-	attended  *time.Time // see monitor.Attended; only read if no relay runs
+	mutedRole string // see monitor.MutedRole; only read if all relays have fallen silent
 }
 
 // Lane is a lane that has a relay or items; if no relay runs, also one that is only configured.
@@ -80,7 +79,7 @@ type LaneRelay struct {
 }
 
 // Flow reads the relays, the slot and the lanes, in four statements, or five if no relay reads the slot. Outbox
-// tables, pauses and a time without relays take more.
+// tables and pauses take more.
 func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	f = &Flow{}
 	if f.Fleet, err = monitor.ReadFleet(ctx, db); err != nil {
@@ -88,9 +87,6 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	}
 	if f.fellSilent() {
 		f.mutedRole, _ = monitor.MutedRole(ctx, db) // some servers hide pg_stat_activity, and the rest must still show
-	}
-	if !f.Runs() {
-		f.attended, _ = monitor.Attended(ctx, db) // the relays' reports tell most of it
 	}
 	name := db.Settings.Replication.Slot
 	slot := db.ownSlot

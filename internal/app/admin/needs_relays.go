@@ -51,7 +51,7 @@ func noRelay(f *Flow) []problem.Case {
 	}
 	switch {
 	case f.lastDied():
-	case f.Last == nil && f.attended == nil, overdue == nil:
+	case f.Last == nil && f.Attended == nil, overdue == nil:
 		n = n.As(problem.Note)
 	case overdue.After(f.Now):
 		n = n.As(problem.Warning)
@@ -63,7 +63,7 @@ func noRelay(f *Flow) []problem.Case {
 // lastDied reports whether the relay that has worked last didn't stop in order. weir run --once leaves no report, so
 // only the time of attendance shows that one has run since.
 func (f *Flow) lastDied() bool {
-	if f.Last == nil || deref(f.attended).Sub(f.Last.At) > home.PresentFor {
+	if f.Last == nil || deref(f.Attended).Sub(f.Last.At) > home.PresentFor {
 		return false
 	}
 	return slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Owner == f.Last.Owner }) ||

@@ -81,7 +81,7 @@ func TestWhomASituationCalls(t *testing.T) {
 		"between two scheduled runs": {"", func(s *situation) { s.stops(); waits(s, 6*time.Minute) }},
 		"no scheduled run has come":  {"stopped.relays page", func(s *situation) { s.stops(); waits(s, 11*time.Minute) }},
 		"the only relay has died":    {"stopped.relays page", (*situation).dies},
-		"a run after one was killed": {"", func(s *situation) { s.dies(); s.flow.attended = &s.flow.Now }},
+		"a run after one was killed": {"", func(s *situation) { s.dies(); s.flow.Attended = &s.flow.Now }},
 		"one of two relays has died": {"stopped.one_relay ticket", func(s *situation) { s.flow.Dead = []monitor.DeadRelay{{}} }},
 		"the relay may have died":    {"delayed.no_relay page", func(s *situation) { s.gone = true }},
 		"the slot is lost":           {"slot.at_risk ticket", func(s *situation) { s.flow.Slot = &Slot{Lost: true} }},

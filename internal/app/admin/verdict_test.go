@@ -62,14 +62,14 @@ func (s *situation) fails(step relay.Step) {
 // stops has the only relay end in order, and dies without a word.
 func (s *situation) stops() {
 	s.noRelay = true
-	s.flow.attended = s.ago(time.Minute)
+	s.flow.Attended = s.ago(time.Minute)
 }
 
 func (s *situation) dies() {
 	s.stops()
 	s.flow.Dead = []monitor.DeadRelay{{Owner: "a"}}
 	s.flow.Last = &monitor.LastRelay{Owner: "a", At: *s.ago(3 * time.Minute)}
-	s.flow.attended = &s.flow.Last.At
+	s.flow.Attended = &s.flow.Last.At
 }
 
 func (s *situation) onlyMessages() {

@@ -9,8 +9,8 @@ import (
 // An empty queue is no all-clear while something else needs a person.
 func TestEmptyQueuePointsToStatus(t *testing.T) {
 	c, db, _ := withTables(t, `SELECT`, `usage: {meters: {tokens: {}}}`)
-	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-		VALUES ('t', 'r', 'test', '1', jsonb_build_object('customer', 'c', 'meter', 'tokens', 'value', 1, 'timestamp', now()))`)
+	db.Exec(t, `INSERT INTO weir.outbox (exporter, tenant_key, subject_ref, mode, mapping_version, payload)
+		VALUES ('misspelt', 't', 'r', 'test', '1', jsonb_build_object('customer', 'c', 'meter', 'tokens', 'value', 1, 'timestamp', now()))`)
 	t.Log(c.run("queue").wants(exitOK, "No item needs you. But something else needs you", "weir status").stdout)
 }
 

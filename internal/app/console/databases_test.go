@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -55,7 +56,7 @@ func TestFirstPageWaitsForNoDatabase(t *testing.T) {
 func TestEachDatabaseHasItsPagesBehindOneSignIn(t *testing.T) {
 	s, _, _ := newSites(t, "")
 	s.comesToShow("/", "2 databases need you.", "Not billed until you act 3")
-	for _, page := range new(Console).routes() {
+	for _, page := range (&Console{Site: &web.Site{}, features: withPages}).routes() {
 		path := "/db/us" + strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(page.Pattern)
 		s.as().get(path).is(http.StatusForbidden).has("Sign in")
 		if p := s.get(path); p.Status >= 500 || strings.Contains(p.HTML, prefixMark) {

@@ -22,6 +22,8 @@ type Fleet struct {
 	Relays []Relay   `json:"relays"`
 	// Last is the relay that was heard last, alive or not, or nil.
 	Last *LastRelay `json:"last"`
+	// Attended is about when a relay last worked in the database, or nil if none ever has.
+	Attended *time.Time `json:"attended,omitempty"`
 	// Dead are the relays that ended in the last day without stopping in order, and that no other has replaced.
 	Dead []DeadRelay `json:"dead_relays,omitempty"`
 	// HasOutboxTables reports that relays empty an outbox table here, or have done so. Any role can tell that.
@@ -103,6 +105,7 @@ SELECT now(),
                  SELECT owner, seen_at FROM weir.relays) l
          ORDER BY at DESC
          LIMIT 1) AS last,
+       (SELECT max(seen_at) FROM weir.home) AS attended,
        (SELECT json_agg(json_build_object('owner', d.owner, 'seen_at', d.seen_at) ORDER BY d.owner)
           FROM weir.relays d
          WHERE d.seen_at <= now() - $1 * interval '1 second'
@@ -127,11 +130,6 @@ func ReadFleet(ctx context.Context, db machine.DB) (Fleet, error) {
 		}
 	}
 	return f, err
-}
-
-// Attended returns about when a relay last worked in the database, or nil if none ever has.
-func Attended(ctx context.Context, db machine.DB) (*time.Time, error) {
-	return fetch.Value[*time.Time](ctx, db, "read when a relay last worked", `SELECT max(seen_at) FROM weir.home`)
 }
 
 // Leader returns the relay that reads the log, or nil.

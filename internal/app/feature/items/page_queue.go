@@ -133,11 +133,11 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 			p.OfItems = append(p.OfItems, need)
 			continue
 		}
-		kind := need.Kind()
-		i := slices.IndexFunc(p.Kinds, func(k kindOfCases) bool { return k.Title == kind.Title })
+		title := need.Kind().Title
+		i := slices.IndexFunc(p.Kinds, func(k kindOfCases) bool { return k.Title == title })
 		if i < 0 {
 			i = len(p.Kinds)
-			p.Kinds = append(p.Kinds, kindOfCases{Kind: kind})
+			p.Kinds = append(p.Kinds, kindOfCases{Title: title})
 		}
 		p.Kinds[i].Cases = append(p.Kinds[i].Cases, need)
 	}
@@ -146,7 +146,7 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 
 // kindOfCases are the cases that have one title, the most urgent first.
 type kindOfCases struct {
-	*problem.Kind
+	Title string
 	Cases []problem.Case
 }
 
