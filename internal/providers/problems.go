@@ -8,54 +8,51 @@ var topic = problem.Topic{Check: "accounts"}
 // The problems of destinations.
 var (
 	Broker = topic.Declare(problem.Kind{Code: "account.broker", Severity: problem.Warning,
-		Title: "A broker wouldn't take items", Cause: "Its topic, stream, queue or permissions don't fit the lane."})
+		Title: "A broker wouldn't take items"})
 	SecretFile = topic.Declare(problem.Kind{Code: "account.secret_file", Severity: problem.Ticket,
-		Title: "A new secret can't be used",
-		Cause: "The secret's file has changed, and is empty, unreadable or invalid."})
+		Title: "A new secret can't be used"})
 	CancellationForbidden = topic.Declare(problem.Kind{Code: "account.cancellation_forbidden", Severity: problem.Ticket,
-		Title: "Stripe refuses cancellations",
-		Cause: "The key lacks the permission to write meter event adjustments."})
+		Title: "Stripe refuses cancellations"})
 	CombinationsUnrecorded = problem.Bills.Declare(problem.Kind{Code: "combinations.unrecorded", Severity: problem.Ticket,
-		Title: "Items wait for their dimensions to be recorded", Cause: "Relays can't write to weir.combinations."})
+		Title: "Items wait for their dimensions to be recorded"})
 )
 
 // What an inspection of a billing provider's account finds: see Issue.
 var (
 	CredentialsRefused = topic.Declare(problem.Kind{Code: "account.credentials_refused", Severity: problem.Ticket,
-		Title: "The provider refuses the key", Cause: "It is wrong, revoked, or may not send events."})
+		Title: "The provider refuses the key"})
 	_ = topic.Declare(problem.Kind{Code: "account.stream_refused", Severity: problem.Ticket,
-		Title: "Stripe refuses its event stream", Cause: "The key or the account may not use it."})
+		Title: "Stripe refuses its event stream"})
 	_ = topic.Declare(problem.Kind{Code: "account.account_unknown", Severity: problem.Warning,
-		Title: "The key's account is unknown", Cause: "The key may not read it."})
+		Title: "The key's account is unknown"})
 	_ = topic.Declare(problem.Kind{Code: "account.account_mismatch", Severity: problem.Ticket,
-		Title: "The key is of another account", Cause: "The lane names an account to which its key doesn't belong."})
+		Title: "The key is of another account"})
 	_ = topic.Declare(problem.Kind{Code: "account.livemode_mismatch", Severity: problem.Ticket,
-		Title: "A meter is of the other mode", Cause: "The lane's URL doesn't seem to lead to Stripe."})
+		Title: "A meter is of the other mode"})
 	MetersUnreadable = topic.Declare(problem.Kind{Code: "account.meters_unreadable", Severity: problem.Warning,
-		Title: "The provider's meters aren't checked", Cause: "The key may not read them."})
+		Title: "The provider's meters aren't checked"})
 	_ = topic.Declare(problem.Kind{Code: "account.no_meters", Severity: problem.Ticket,
-		Title: "The account has no meters", Cause: "None was created in the key's mode."})
+		Title: "The account has no meters"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_unknown", Severity: problem.Ticket,
-		Title: "The provider lacks a meter", Cause: "It was never created, or its name is misspelt."})
+		Title: "The provider lacks a meter"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_inactive", Severity: problem.Ticket,
-		Title: "A meter is deactivated", Cause: "Somebody has deactivated or archived it at the provider."})
+		Title: "A meter is deactivated"})
 	WrongFormula = topic.Declare(problem.Kind{Code: "account.meter_formula", Severity: problem.Ticket,
-		Title: "A meter would bill windows wrongly",
-		Cause: "Its formula at the provider doesn't fit the aggregate."})
+		Title: "A meter would bill windows wrongly"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_counts", Severity: problem.Ticket,
-		Title: "A meter ignores values", Cause: "It counts each event as 1, and gets events with other values."})
+		Title: "A meter ignores values"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_keys", Severity: problem.Ticket,
-		Title: "A meter reads other keys", Cause: "Its payload keys aren't those with which events are sent."})
+		Title: "A meter reads other keys"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_preaggregated", Severity: problem.Ticket,
-		Title: "A meter counts only the latest event", Cause: "It was created with an event_time_window."})
+		Title: "A meter counts only the latest event"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_shared", Severity: problem.Ticket,
-		Title: "Levels share a meter", Cause: "Two meters are sent as one event, and one of them is a level."})
+		Title: "Levels share a meter"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_filters", Severity: problem.Ticket,
-		Title: "A metric's filters drop usage", Cause: "It asks for properties that some events lack."})
+		Title: "A metric's filters drop usage"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_sql", Severity: problem.Warning,
-		Title: "A metric can't be checked", Cause: "It is defined in SQL."})
+		Title: "A metric can't be checked"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_other", Severity: problem.Warning,
-		Title: "Another metric reads the same events", Cause: "It would count them wrongly if a product billed it."})
+		Title: "Another metric reads the same events"})
 )
 
 // Issue returns the case of what an inspection has found, by the code that the provider's package gives it. Whether it

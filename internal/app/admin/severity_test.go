@@ -106,7 +106,7 @@ func TestWhomASituationCalls(t *testing.T) {
 func TestEachStepHasAKind(t *testing.T) {
 	for _, step := range relay.Steps {
 		trouble := relay.Trouble{Step: step}
-		if k := deliver.StepFails(string(step)); k.Cause == "" || trouble.Blocks() && k.Severity != problem.Page {
+		if k := deliver.StepFails(string(step)); k.Title == k.Code || trouble.Blocks() && k.Severity != problem.Page {
 			t.Errorf("step %s has the kind %+v", step, k)
 		}
 	}

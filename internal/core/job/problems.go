@@ -4,4 +4,4 @@ import "github.com/weir-relay/weir/internal/core/problem"
 
 // Overdue is the Problem of a job that has no kind of its own.
 var Overdue = problem.Declare(problem.Kind{Code: "job.overdue", Severity: problem.Ticket,
-	Title: "A background job fails", Cause: "It has failed for ten minutes, or a run hasn't ended for an hour."})
+	Title: "A background job fails"})

@@ -53,8 +53,8 @@ type Kind struct {
 	Severity Severity
 	// Money reports that usage is owed, and isn't billed until somebody acts.
 	Money bool
-	// Title says in a few words what is wrong, and Cause in one sentence how that comes about.
-	Title, Cause string
+	// Title says in a few words what is wrong. Each case says how it has come about.
+	Title string
 	// Answers are the ways in which a person settles its cases, in the order of their buttons: see Case.Offer.
 	Answers []*Answer
 	// Stops says, as a clause of the headline, how a case keeps rows from becoming items. "" if it doesn't.

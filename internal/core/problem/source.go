@@ -9,9 +9,9 @@ import (
 // The kinds of a check that fails.
 var (
 	Denied = Health.Declare(Kind{Code: "unchecked.denied", Severity: Warning,
-		Title: "A check may not read what it needs", Cause: "The role lacks a privilege."})
+		Title: "A check may not read what it needs"})
 	Failed = Health.Declare(Kind{Code: "unchecked.failed", Severity: Ticket,
-		Title: "A check fails", Cause: "Postgres has answered with an error, or too late."})
+		Title: "A check fails"})
 )
 
 // Source finds the cases of some kinds. An engine makes it from its settings and a database.

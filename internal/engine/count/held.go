@@ -34,18 +34,18 @@ var (
 		Title: "These are different events", Effect: "weir bills both ways, and never asks again for this meter."}
 )
 
-func declareHold(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
+func declareHold(code, title, fix string, answers ...*problem.Answer) *Hold {
 	if strings.Contains(fix, "`weir "+writeOffHeld.Command) { // a button does only what the advice names
 		answers = append(answers, writeOffHeld)
 	}
-	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Cause: cause, Answers: answers})
+	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Answers: answers})
 	holds[code] = &Hold{Kind: kind, Fix: fix}
 	return holds[code]
 }
 
 // waivable is declareHold for usage that a person may also give up.
-func waivable(code, title, cause, fix string, answers ...*problem.Answer) *Hold {
-	h := declareHold(code, title, cause, fix, append(answers, writeOffHeld)...)
+func waivable(code, title, fix string, answers ...*problem.Answer) *Hold {
+	h := declareHold(code, title, fix, append(answers, writeOffHeld)...)
 	h.offersWriteOff = true
 	return h
 }

@@ -38,7 +38,7 @@ INSERT INTO weir.usage (tenant_key, meter, at) SELECT 't', 'nightly', now() - n 
 		var got []string
 		for _, w := range warnings {
 			got = append(got, strings.TrimSpace(w.Kind+" "+w.Meter+" "+w.TenantKey))
-			if !strings.Contains(w.Problem, w.Meter) || !strings.Contains(w.Problem, w.TenantKey) || w.Fix == "" || problem.Lookup("usage."+w.Kind).Cause == "" {
+			if !strings.Contains(w.Problem, w.Meter) || !strings.Contains(w.Problem, w.TenantKey) || w.Fix == "" || problem.Lookup("usage."+w.Kind).Severity == "" {
 				t.Errorf("want the meter, the tenant, a fix and a declared kind, got %+v", w)
 			}
 		}

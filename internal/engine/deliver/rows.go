@@ -11,10 +11,9 @@ import (
 // The problems of single items. The relays themselves report those that they can't claim or settle.
 var (
 	RowLocked = problem.Declare(problem.Kind{Code: "row.locked", Severity: problem.Ticket,
-		Title: "An item's row is locked", Cause: "An open transaction has changed or locked it."})
+		Title: "An item's row is locked"})
 	RowRefused = problem.Declare(problem.Kind{Code: "row.refused", Severity: problem.Page,
-		Title: "The database refuses to change an item",
-		Cause: "Somebody has added a constraint or a trigger to weir's tables."})
+		Title: "The database refuses to change an item"})
 )
 
 // Sources returns what looks for single items that can't be changed.

@@ -14,9 +14,9 @@ const Grace = 3 * time.Hour
 // The problems of removing old rows.
 var (
 	Failing = topic.Declare(problem.Kind{Code: "retention.failing", Severity: problem.Ticket,
-		Title: "Old rows aren't removed", Cause: "The job that removes or packs them fails."})
+		Title: "Old rows aren't removed"})
 	Unconfirmed = topic.Declare(problem.Kind{Code: "retention.unconfirmed", Severity: problem.Ticket,
-		Title: "Old items stay", Cause: "Nothing has confirmed them, and their lane removes only confirmed items."})
+		Title: "Old items stay"})
 	TooLarge = topic.Declare(problem.Kind{Code: "retention.large", Severity: problem.Warning,
-		Title: "A lane will fill the disk", Cause: "At today's rate, its default `keep` takes 100 GB or more."})
+		Title: "A lane will fill the disk"})
 )

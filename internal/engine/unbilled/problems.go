@@ -7,5 +7,4 @@ var topic = problem.Topic{Check: "usage", Button: problem.Queue.Button, Path: pr
 // Drift is the problem of Escapes.
 var Drift = topic.Declare(problem.Kind{Code: "usage.drift", Severity: problem.Ticket, Money: true,
 	Title:   "Rows differ from what was counted",
-	Cause:   "Rows of an attached table were written, changed or deleted past weir's cursor.",
 	Answers: []*problem.Answer{billEscapes, dismissEscapes}})

@@ -62,7 +62,7 @@ func row(k *problem.Kind, steps string) string {
 	if steps != "" {
 		code = "[" + code + "](../runbook.md#" + steps + ")"
 	}
-	meaning := k.Title // its Cause would nearly double the page, and the console's queue shows that
+	meaning := k.Title
 	if k.Money {
 		meaning += " (money)"
 	}

@@ -14,32 +14,27 @@ var topic = problem.Topic{Check: "tables", Button: problem.Queue.Button, Path: p
 // The problems of triggers, of the comparison and of the upkeep.
 var (
 	lacksPrivileges = topic.Declare(problem.Kind{Code: "tables.privileges", Severity: problem.Ticket,
-		Title: "The triggers lack privileges", Cause: "Their role has lost a grant."})
+		Title: "The triggers lack privileges"})
 	misread = topic.Declare(problem.Kind{Code: "tables.misread", Severity: problem.Ticket,
-		Title: "The triggers misread a table",
-		Cause: "A column has changed, or the meter's SQL means something else in a trigger."})
+		Title: "The triggers misread a table"})
 	unseen = topic.Declare(problem.Kind{Code: "tables.unseen", Severity: problem.Ticket,
-		Title: "The triggers don't see all writes",
-		Cause: "The table has children, became a partition, or is written by replication."})
+		Title: "The triggers don't see all writes"})
 	notFollowed = topic.Declare(problem.Kind{Code: "tables.unfollowed", Severity: problem.Ticket,
-		Title: "A similar table isn't billed",
-		Cause: "Another schema has a table with the name and columns of a followed one."})
+		Title: "A similar table isn't billed"})
 	unpriced = topic.Declare(problem.Kind{Code: "tables.unpriced", Severity: problem.Ticket, Money: true,
-		Title: "Rows lack the price that they look up", Cause: "The lookup in the meter's `value` finds nothing."})
+		Title: "Rows lack the price that they look up"})
 	changing = topic.Declare(problem.Kind{Code: "tables.changing", Severity: problem.Ticket,
-		Title: "Old rows keep changing", Cause: "Rows from before billing began are updated, as counters are."})
+		Title: "Old rows keep changing"})
 	takenBack = topic.Declare(problem.Kind{Code: "tables.taken_back", Severity: problem.Note,
-		Title: "Repeated rows were taken back",
-		Cause: "Billed rows were inserted again, as when they are moved or restored."})
+		Title: "Repeated rows were taken back"})
 	earlierSettings = topic.Declare(problem.Kind{Code: "tables.earlier_settings", Severity: problem.Note,
-		Title: "Earlier bills stand", Cause: "The meter's `value` has changed since rows were billed."})
+		Title: "Earlier bills stand"})
 	uncompared = topic.Declare(problem.Kind{Code: "tables.uncompared", Severity: problem.Ticket,
-		Title: "A table isn't fully compared", Cause: "The comparison fails, is overdue or has used up its budget."})
+		Title: "A table isn't fully compared"})
 	ComparisonFails = topic.Declare(problem.Kind{Code: "tables.comparison", Severity: problem.Ticket,
-		Title: "Followed tables aren't compared", Cause: "The job that compares them with their bills fails."})
+		Title: "Followed tables aren't compared"})
 	UpkeepFails = problem.Topic{Check: "usage"}.Declare(problem.Kind{Code: "usage.tables", Severity: problem.Ticket,
-		Title: "Late tenants and refunds aren't looked up",
-		Cause: "The job that does so for followed tables fails."})
+		Title: "Late tenants and refunds aren't looked up"})
 )
 
 // The answers to usage that a table has set aside. Rows that only wait for a repair have none, which would discard them.
@@ -57,56 +52,44 @@ const tableStays = "Your table stays as it is. This can't be undone."
 var (
 	Unrecorded = topic.Declare(problem.Kind{Code: "tables.unrecorded", Severity: problem.Page, Money: true,
 		Stops: "weir's triggers on a table are off or not set up",
-		Title: "weir may not have seen all writes to the table",
-		Cause: "Its triggers are or were off, or its existing rows aren't read yet."})
+		Title: "weir may not have seen all writes to the table"})
 	Unreadable = topic.Declare(problem.Kind{Code: "tables.unreadable", Severity: problem.Page, Money: true,
 		Stops: "a meter's SQL fails",
-		Title: "The meter's SQL fails", Cause: "It raises an error for some rows, or names a column that is gone."})
+		Title: "The meter's SQL fails"})
 	lockedRows = topic.Declare(problem.Kind{Code: "tables.locked", Severity: problem.Ticket, Money: true,
-		Title: "A table that the meter's SQL reads was locked",
-		Cause: "The trigger didn't wait, and no relay has caught up for 90 minutes."})
+		Title: "A table that the meter's SQL reads was locked"})
 	invalidRows = topic.Declare(problem.Kind{Code: "tables.invalid", Severity: problem.Ticket, Money: true, Answers: onlyDismiss,
-		Title: "Rows can't be billed as they are",
-		Cause: "Their tenant, time, value, key or dimensions are missing or out of range."})
+		Title: "Rows can't be billed as they are"})
 	unknownAmount = topic.Declare(problem.Kind{Code: "tables.unknown", Severity: problem.Ticket, Money: true, Answers: onlyDismiss,
-		Title: "weir can't work out the amount",
-		Cause: "The table has changed in a way of which weir has no record."})
+		Title: "weir can't work out the amount"})
 	missedRows = topic.Declare(problem.Kind{Code: "tables.missed", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "The table differs from what was recorded",
-		Cause: "The comparison has found rows that were billed otherwise than the settings say."})
+		Title: "The table differs from what was recorded"})
 	beforeUpgrade = topic.Declare(problem.Kind{Code: "tables.before_upgrade", Severity: problem.Ticket, Answers: billOrDismiss,
-		Title: "Older rows differ from what was billed",
-		Cause: "They are from before weir compared tables, and may be settled already."})
+		Title: "Older rows differ from what was billed"})
 	resizedRows = topic.Declare(problem.Kind{Code: "tables.resized", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Running rows have another size", Cause: "Something that their `value` looks up has changed."})
+		Title: "Running rows have another size"})
 	loadedRows = topic.Declare(problem.Kind{Code: "tables.loaded", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Rows came from a dump or a copy", Cause: "They were written the way a restore writes them."})
+		Title: "Rows came from a dump or a copy"})
 	reinsertedRows = topic.Declare(problem.Kind{Code: "tables.reinserted", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "New rows may replace deleted ones",
-		Cause: "They have the tenant and time of billed rows, and the table lacks `reinserted`."})
+		Title: "New rows may replace deleted ones"})
 	oldRows = topic.Declare(problem.Kind{Code: "tables.old", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Old events look like a data migration",
-		Cause: "Many were written at once, or they are dated before billing began."})
+		Title: "Old events look like a data migration"})
 	loweredRows = topic.Declare(problem.Kind{Code: "tables.lowered", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Refunds look like a data migration", Cause: "Many billed rows were lowered at once."})
+		Title: "Refunds look like a data migration"})
 	resetCounters = topic.Declare(problem.Kind{Code: "tables.reset", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Counters may have been reset or corrected",
-		Cause: "They have jumped in a way that the settings don't explain."})
+		Title: "Counters may have been reset or corrected"})
 	untracedRows = topic.Declare(problem.Kind{Code: "tables.untraced", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "weir can't tell what changed events have cost", Cause: "It has no record of their bill."})
+		Title: "weir can't tell what changed events have cost"})
 	stoppedRows = topic.Declare(problem.Kind{Code: "tables.stopped", Severity: problem.Ticket, Answers: onlyDismiss,
-		Title: "New rows have no quantity",
-		Cause: "The meter's `value` is NULL or 0 for them, as after a column was replaced."})
+		Title: "New rows have no quantity"})
 	changedLevel = topic.Declare(problem.Kind{Code: "tables.level", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "A recorded level was changed",
-		Cause: "The application has updated the value of a row that is billed."})
+		Title: "A recorded level was changed"})
 	_ = topic.Declare(problem.Kind{Code: "tables.late", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Changes wait for a relay", Cause: "No relay has looked up their tenants for 90 minutes."})
+		Title: "Changes wait for a relay"})
 	_ = topic.Declare(problem.Kind{Code: "tables.pending", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Changes wait for a relay", Cause: "No relay has worked out their refunds for 90 minutes."})
+		Title: "Changes wait for a relay"})
 	_ = topic.Declare(problem.Kind{Code: "tables.approved", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Changes wait for a relay",
-		Cause: "A person has approved them, and no relay has billed them for 90 minutes."})
+		Title: "Changes wait for a relay"})
 )
 
 // Sources returns the checks of the triggers and of the comparison. Backlogs are read with each overview instead.

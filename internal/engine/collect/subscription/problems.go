@@ -21,12 +21,11 @@ var topic = problem.Topic{Check: "subscriptions"}
 var (
 	Failing = topic.Declare(problem.Kind{Code: "subscription.failing", Severity: problem.Page,
 		Stops: "the rows of a table don't become items",
-		Title: "A table's rows don't become items",
-		Cause: "The table, its view or its grants no longer fit the settings."})
+		Title: "A table's rows don't become items"})
 	Backlogged = topic.Declare(problem.Kind{Code: "subscription.pending", Severity: problem.Note,
-		Title: "An outbox table has a backlog", Cause: "Rows come faster than they are moved, or no relay has run."})
+		Title: "An outbox table has a backlog"})
 	RowsHeld = topic.Declare(problem.Kind{Code: "subscription.held", Severity: problem.Ticket, Money: true,
-		Title: "Rows of a subscription can't become items", Cause: "Their mapping fails, or gives an invalid item."})
+		Title: "Rows of a subscription can't become items"})
 )
 
 // Inspector looks for these problems.

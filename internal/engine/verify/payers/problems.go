@@ -20,41 +20,34 @@ var ofInvoices = problem.Topic{Check: "bills", Command: "weir invoices late", Bu
 // The problems of who pays.
 var (
 	ViewFails = problem.Declare(problem.Kind{Code: "payers.view", Severity: problem.Ticket,
-		Title: "The customers can't be read", Cause: "usage.customers_query or usage.customers_from fails."})
+		Title: "The customers can't be read"})
 	badRow = problem.Declare(problem.Kind{Code: "payers.row", Severity: problem.Ticket,
-		Title: "A tenant's customer is unclear",
-		Cause: "The tenant has several rows among the customers, or an invalid one."})
+		Title: "A tenant's customer is unclear"})
 	unknownMeter = problem.Declare(problem.Kind{Code: "payers.unknown_meter", Severity: problem.Ticket,
-		Title: "A tenant pays for an unknown meter", Cause: "A name in its column `meters` is misspelt."})
+		Title: "A tenant pays for an unknown meter"})
 	unnamed = problem.Declare(problem.Kind{Code: "payers.unnamed", Severity: problem.Ticket, Money: true,
-		Title: "A subscriber has no tenant", Cause: "The application hasn't stored the customer of a subscription."})
+		Title: "A subscriber has no tenant"})
 	NoCustomer = problem.Declare(problem.Kind{Code: "payers.no_customer", Severity: problem.Ticket,
-		Title: "A paying tenant has no customer", Cause: "It has had paying = true and no customer for a day."})
+		Title: "A paying tenant has no customer"})
 	NotPaying = problem.Declare(problem.Kind{Code: "payers.not_paying", Severity: problem.Ticket, Money: true,
-		Title: "A subscriber's tenants are all marked as free",
-		Cause: "They have paying = false, while a subscription charges for their usage."})
+		Title: "A subscriber's tenants are all marked as free"})
 	noPrice = problem.Declare(problem.Kind{Code: "payers.no_price", Severity: problem.Ticket, Money: true,
-		Title: "The subscription has no price for it",
-		Cause: "A customer uses a meter for which the plan doesn't charge."})
+		Title: "The subscription has no price for it"})
 	noSubscription = problem.Declare(problem.Kind{Code: "payers.no_subscription", Severity: problem.Ticket, Money: true,
-		Title: "The customer has no subscription",
-		Cause: "A customer has usage before, after or without a subscription."})
+		Title: "The customer has no subscription"})
 	FreeOrOwed = ofInvoices.Declare(problem.Kind{Code: "invoice.free_or_owed", Severity: problem.Ticket, Money: true,
 		Answers: []*problem.Answer{Waive, SettledByHand},
-		Title:   "No invoice will bill some usage",
-		Cause:   "It lacks a subscription or a price, and usage.unbilled.free doesn't call it free."})
+		Title:   "No invoice will bill some usage"})
 )
 
 // Doubling is the kind of the problems of Doubled.
 var Doubling = problem.Declare(problem.Kind{Code: "payers." + TwoSubscriptions, Severity: problem.Ticket, Money: true,
 	Title: "Two subscriptions or prices bill one meter",
-	Cause: "A customer has signed up twice or has got a second price, so relays hold its usage of the meter.",
 	Answers: []*problem.Answer{{Verb: "dismiss", Command: "usage settle --why " + TwoSubscriptions + " --dismiss",
 		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send what they hold, and each price bills all of the usage."}}})
 
 var meterReplaced = problem.Declare(problem.Kind{Code: "payers.meter_replaced", Severity: problem.Ticket, Money: true,
-	Title: "The price is on a meter that was replaced",
-	Cause: "A meter was deactivated and created again, and subscriptions have a price only on the old one."})
+	Title: "The price is on a meter that was replaced"})
 
 // The answers to any usage that was sent, and that no invoice bills.
 var (

@@ -22,34 +22,27 @@ var verification = problem.Topic{Check: "verification"}
 var (
 	HoursDiffer   = compare.HoursDiffer
 	EventsDropped = compare.Drifts.Declare(problem.Kind{Code: "drift.dropped", Severity: problem.Ticket,
-		Title: "Stripe has dropped events after accepting them",
-		Cause: "An error report counts more events than it names, so only the sums can find their items."})
+		Title: "Stripe has dropped events after accepting them"})
 	SumsUnread = verification.Declare(problem.Kind{Code: "unverified.sums", Severity: problem.Ticket,
-		Title: "The provider's sums can't be compared",
-		Cause: "The key may not read meter event summaries, or the provider fails."})
+		Title: "The provider's sums can't be compared"})
 	Streamed = verification.Declare(problem.Kind{Code: "unverified.streamed", Severity: problem.Note,
-		Title: "Stripe's stream may have dropped items",
-		Cause: "They took the stream just before Stripe refused a single call of their customer or meter."})
+		Title: "Stripe's stream may have dropped items"})
 	ReportsUnread = verification.Declare(problem.Kind{Code: "unverified.reports", Severity: problem.Warning,
-		Title: "Stripe's error reports can't be read", Cause: "The key may not read events."})
+		Title: "Stripe's error reports can't be read"})
 )
 
 // The problems of verification that falls behind.
 var (
 	Unmapped = verification.Declare(problem.Kind{Code: "unverified.unmapped", Severity: problem.Ticket,
-		Title: "Accepted items can't be confirmed",
-		Cause: "Their lane's mapping doesn't cover their version or feature."})
+		Title: "Accepted items can't be confirmed"})
 	InvoicesBehind = verification.Declare(problem.Kind{Code: "unverified.invoices_behind", Severity: problem.Ticket,
-		Title: "Invoices aren't compared", Cause: "The comparison has been incomplete for a day."})
+		Title: "Invoices aren't compared"})
 	SumsBehind = verification.Declare(problem.Kind{Code: "unverified.sums_behind", Severity: problem.Ticket,
-		Title: "Hourly sums don't keep up",
-		Cause: "No invoices are compared, and the read allowance doesn't cover all hours."})
+		Title: "Hourly sums don't keep up"})
 	ConfirmationBehind = verification.Declare(problem.Kind{Code: "unverified.confirmation_behind", Severity: problem.Ticket,
-		Title: "Invoiced items aren't confirmed",
-		Cause: "Relays have left the items of finalized invoices for a day."})
+		Title: "Invoiced items aren't confirmed"})
 	LaneRenamed = problem.Topic{Check: "health"}.Declare(problem.Kind{Code: "unchecked.lane_name", Severity: problem.Ticket,
-		Title: "A lane seems to be renamed",
-		Cause: "A lane has the account of one that the settings lack, whose items nobody verifies."})
+		Title: "A lane seems to be renamed"})
 )
 
 // Findings is what the comparisons of all lanes have left open.

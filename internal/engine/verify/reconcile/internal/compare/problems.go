@@ -7,5 +7,4 @@ var Drifts = problem.Topic{Check: "bills", Command: "weir reconcile list", Butto
 
 // HoursDiffer is the kind of the buckets that LogRound logs.
 var HoursDiffer = Drifts.Declare(problem.Kind{Code: "drift.hours", Severity: problem.Ticket,
-	Title: "The provider's sums differ from what weir sent",
-	Cause: "The provider has dropped events, or somebody else reports or cancels usage on the same meter."})
+	Title: "The provider's sums differ from what weir sent"})
