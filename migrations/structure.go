@@ -75,7 +75,8 @@ BEGIN
                        ELSE 'true' END) INTO has USING filled;
         IF has THEN
             RAISE EXCEPTION 'weir.migrations is empty, but % has rows that may come from another database: restore all '
-                            'of weir''s tables, or load only the structure and migrate before anything is written', filled
+                            'of weir''s tables, or load only the structure and migrate before anything is written. '
+                            'In a test database that a cleaner has emptied, first run DROP SCHEMA weir CASCADE', filled
                 USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;
     END LOOP;
