@@ -152,7 +152,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 		}
 		*of.to = each(*of.to)
 	}
-	c.Others = max(0, each(float64(spent.Sum.Cpu.Microseconds()))-c.Statements-c.Walsender)
+	c.Others = max(0, each(float64(spent.Sum.CPU.Microseconds()))-c.Statements-c.Walsender)
 	c.Sum = c.Relay + c.Statements + c.Walsender + c.Others
 	if err := relay.Stop(); err != nil {
 		return c, err

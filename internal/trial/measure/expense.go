@@ -30,7 +30,7 @@ type Expense struct {
 type reading struct {
 	wal         int64
 	hot, update int64
-	Cpu         time.Duration
+	CPU         time.Duration
 }
 
 func (s *Server) read(ctx context.Context) (m reading, err error) {
@@ -42,7 +42,7 @@ SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint,
 		return m, fmt.Errorf("read the server's statistics: %w", err)
 	}
 	if s.Backend != 0 {
-		m.Cpu, err = process.FamilyCPU(s.Backend)
+		m.CPU, err = process.FamilyCPU(s.Backend)
 	}
 	return m, err
 }
@@ -64,7 +64,7 @@ func (t *Tab) On(ctx context.Context) (err error) {
 // Work starts counting CPU time here, to leave out that of the producers.
 func (t *Tab) Work(ctx context.Context) error {
 	now, err := t.Server.read(ctx)
-	t.since.Cpu = now.Cpu
+	t.since.CPU = now.CPU
 	return err
 }
 
@@ -77,7 +77,7 @@ func (t *Tab) Off(ctx context.Context, n int) error {
 	t.Sum.wal += now.wal - t.since.wal
 	t.Sum.hot += now.hot - t.since.hot
 	t.Sum.update += now.update - t.since.update
-	t.Sum.Cpu += now.Cpu - t.since.Cpu
+	t.Sum.CPU += now.CPU - t.since.CPU
 	t.items += n
 	return nil
 }
@@ -92,8 +92,8 @@ func (t *Tab) Expense() Expense {
 	return Expense{
 		WALBytes:    Ratio(float64(t.Sum.wal), float64(t.items)),
 		HOT:         Ratio(float64(t.Sum.hot), float64(t.Sum.update)),
-		PostgresCPU: t.Sum.Cpu.Seconds(),
-		CPUPerItem:  Ratio(float64((t.Sum.Cpu + t.relay.CPU).Microseconds()), float64(t.items)),
+		PostgresCPU: t.Sum.CPU.Seconds(),
+		CPUPerItem:  Ratio(float64((t.Sum.CPU + t.relay.CPU).Microseconds()), float64(t.items)),
 		RelayCPU:    t.relay.CPU.Seconds(),
 		MaxRSS:      t.relay.MaxRSS,
 	}
