@@ -18,7 +18,7 @@ func (d *invoicedDay) needs() (all []problem.Case) {
 	var status struct{ Needs []problem.Case }
 	d.run("status", "--json").json(&status)
 	for _, p := range status.Needs {
-		if p.Family() != "stopped" && p.Code != "usage.silent" && p.Fails() { // a story's relays and producers do stop
+		if p.Family() != "stopped" && p.Fails() {
 			all = append(all, p)
 		}
 	}

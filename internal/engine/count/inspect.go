@@ -226,6 +226,9 @@ func (in Inspector) checkOddUsage(ctx context.Context, cases *problem.Found) err
 		}
 		found := cases.Add(problem.Lookup("usage."+w.Kind), w.Fix, "%s", w.Problem)
 		found.Subject = problem.Subject{Meter: w.Meter, Tenant: w.TenantKey}
+		if w.MayBeChance {
+			found.Set(problem.Warning)
+		}
 	}
 	return err
 }

@@ -20,6 +20,8 @@ type Warning struct {
 	TenantKey string `json:"tenant_key,omitempty"` // "": it is about the whole meter
 	Problem   string `json:"problem"`
 	Fix       string `json:"fix"`
+	// MayBeChance reports that a silent meter is too new or too rarely used to show that something has broken.
+	MayBeChance bool `json:"-"`
 }
 
 // ReadWarnings returns what looks wrong in the windows: the 10 largest findings of each kind.
@@ -32,6 +34,7 @@ func ReadWarnings(ctx context.Context, db store.Queryer) ([]Warning, error) {
 			return w, err
 		}
 		w.describe(at.UTC().Format(time.RFC3339), number)
+		w.MayBeChance = w.Kind == "silent" && number == 0
 		if omitted > 0 {
 			w.Problem += fmt.Sprintf(" (and %d more of this kind)", omitted)
 		}

@@ -40,7 +40,8 @@ WITH waiting AS MATERIALIZED (
      UNION ALL
     SELECT 'planned', meter, tenant_key, max(last_at), count(*) FROM waiting w WHERE :planned GROUP BY meter, tenant_key
      UNION ALL -- twice its longest pause; a few hours of usage show no rhythm yet
-    SELECT 'silent', meter, '', max(at), count(*)
+    SELECT 'silent', meter, '', max(at), -- 0 if it may be chance: the meter has had neither a steady day nor a week of hours
+           CASE WHEN count(*) >= 24 AND max(pause) < interval '3 hours' OR count(*) >= 7 * 24 THEN count(*) ELSE 0 END
       FROM (SELECT meter, at, at - lag(at) OVER (PARTITION BY meter ORDER BY at) AS pause FROM active) a
      GROUP BY meter
     HAVING now() - max(at) > greatest(2 * max(pause), CASE WHEN count(*) < 6 THEN interval '1 day' ELSE interval '3 hours' END)
