@@ -82,7 +82,8 @@ func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
 		err = d.inTime(ctx)
 	}
 	if err == nil && d.Late.Worse(p.Late) {
-		return action.Inputf("since this preview, a period has closed for its usage, so nothing was done: run the preview again")
+		return action.Inputf("since this preview, weir has found no price or a period has closed for its usage, so nothing " +
+			"was done: run the preview again")
 	}
 	return err
 }

@@ -70,7 +70,7 @@ type wording struct {
 var wordings = []wording{
 	{Free, false, "Free", "it isn't sent, unless weir learns of a subscription that pays for it"},
 	{BeforeWeir, false, "Before weir", "weir has only counted it; reporting it was another program's job"},
-	{Unsent, false, "Not sent yet", "weir sends it, unless weir status says why it waits"},
+	{Unsent, false, "Not sent yet", "weir sends it by itself, unless weir status says why it waits"},
 	{Held, true, "Held", "weir doesn't send it until somebody releases it or removes the cause"},
 	{Quarantined, true, "Quarantined", "weir can't send it as it is; an operator has to fix it"},
 	{Rejected, true, "Refused", "PROVIDER has refused it; an operator has to fix it"},

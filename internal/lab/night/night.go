@@ -76,8 +76,8 @@ func Begin(t testing.TB, o Options) *Night {
 	meters := []sandbox.Meter{{EventName: "tokens"}, {EventName: "seats"}}
 	n.europe = sandbox.New(sandbox.Config{Meters: meters})
 	n.Sandbox = sandbox.New(sandbox.Config{Meters: meters, Behaviour: sandbox.Behaviour{UnknownCustomer: sandbox.Sync}, Customers: []sandbox.Customer{
-		{ID: "cus_calm"}, {ID: "cus_mapped"}, {ID: "cus_arrived"}, {ID: "cus_lost"}, {ID: "cus_import"}, {ID: "cus_first"}, {ID: "cus_behind"}, {ID: "cus_seats"},
-	}})
+		{ID: "cus_calm"}, {ID: "cus_arrived"}, {ID: "cus_lost"}, {ID: "cus_import"}, {ID: "cus_first"}, {ID: "cus_behind"}, {ID: "cus_seats"},
+	}, Subscribed: []string{"cus_mapped"}}) // its preview promises a bill
 	for i, s := range []*sandbox.Sandbox{n.Sandbox, n.europe} {
 		server := httptest.NewServer(s.Handler())
 		t.Cleanup(server.Close)
