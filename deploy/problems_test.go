@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -88,4 +89,10 @@ tests:
 		t.Fatal(err)
 	}
 	run(t, "promtool", "test", "rules", path)
+}
+
+func TestNothingSilencesTheDisk(t *testing.T) {
+	if expr := rules(t)["WeirSlotRetainsLog"].Expr; expr == "" || strings.Contains(expr, "unless") {
+		t.Errorf("WeirSlotRetainsLog: %q", expr)
+	}
 }

@@ -38,6 +38,16 @@ var bans = []ban{
 		why:      "the shared parts lie below the engines that share them",
 	},
 	{
+		packages: "./machine/... ./migrations/...",
+		imports:  "./usage ./exporter/...",
+		why:      "the schema and an item's states are what the other parts agree on, so they depend on none of them",
+	},
+	{
+		packages: "./cmd/... ./examples/... ./exporter/exportertest ./internal/engine/...",
+		imports:  "./internal/app/...",
+		why:      "these work without the program's commands, pages and settings file",
+	},
+	{
 		packages: "./internal/app/... !./internal/app/cli",
 		imports:  "./internal/app/cli os/signal",
 		why:      "only the command line knows that it is a process; the other parts get a context and arguments",
