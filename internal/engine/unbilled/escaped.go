@@ -1,13 +1,13 @@
 package unbilled
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -90,9 +90,12 @@ var (
 func settleEscapes(outcome string) func(context.Context, pgx.Tx, problem.Args) (problem.Settled, error) {
 	return func(ctx context.Context, tx pgx.Tx, args problem.Args) (problem.Settled, error) {
 		found, err := ReadEscapes(ctx, tx)
+		if err != nil {
+			return problem.Settled{}, err
+		}
 		i := slices.IndexFunc(found, func(e Escapes) bool { return e.Source == args["source"] && e.What == args["what"] })
 		if i < 0 {
-			return problem.Settled{}, cmp.Or(err, errors.New("no such rows are left"))
+			return problem.Settled{}, errors.New("no such rows are left")
 		}
 		e := found[i]
 		_, err = tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, outcome == "billed")

@@ -1,12 +1,12 @@
 package unbilled
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/store"
@@ -80,8 +80,11 @@ func setCustomer(ctx context.Context, tx pgx.Tx, args problem.Args) (problem.Set
 		settled.Rows += windows
 		return nil
 	})
-	if err != nil || settled.Rows == 0 {
-		return settled, cmp.Or(err, errors.New("no usage of this tenant waits for a customer"))
+	if err != nil {
+		return settled, err
+	}
+	if settled.Rows == 0 {
+		return settled, errors.New("no usage of this tenant waits for a customer")
 	}
 	tag, err := tx.Exec(ctx, setCustomerSQL, share.Tenant, lane, args["customer"])
 	if err == nil && tag.RowsAffected() == 0 {

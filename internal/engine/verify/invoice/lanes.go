@@ -28,7 +28,10 @@ func ReadLanes(ctx context.Context, db machine.DB, first bool) (Lanes, error) {
 // Total returns the counts of all lanes together.
 func (lanes Lanes) Total() (t store.Summary) {
 	for _, l := range lanes {
-		t.Equal, t.Unsettled, t.Settled, t.NotCompared = t.Equal+l.Equal, t.Unsettled+l.Unsettled, t.Settled+l.Settled, t.NotCompared+l.NotCompared
+		t.Equal += l.Equal
+		t.Unsettled += l.Unsettled
+		t.Settled += l.Settled
+		t.NotCompared += l.NotCompared
 		t.Settling += l.Settling
 		t.Unpriced += l.Unpriced
 	}
