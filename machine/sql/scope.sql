@@ -18,7 +18,7 @@
 
 -- part: barred when bills
 -- Item.Barred. An insert doesn't look among packed identities for usage that is new, so each claim does.
-weir.repeat_reason(o.id, nullif(weir.packed_id(o.identity), o.id))
+(SELECT weir.repeat_reason(o.id, earlier.id) FROM weir.packed_entry(o.identity) earlier WHERE earlier.id <> o.id)
 
 -- part: barred
 NULL::text

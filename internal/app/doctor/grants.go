@@ -37,7 +37,8 @@ var (
 		grants("SELECT, INSERT, DELETE", "attempts"),
 		grants("SELECT, INSERT, UPDATE, DELETE", "relays", "invoice_lines"),
 		grants("EXECUTE", "copied", "feature_rule", "item_epoch", "drawn_ids", "by_identity", "by_identities"),
-		grants("SELECT", "packs", "packed_ids", "packed_items"),
+		grants("SELECT", "packs", "packed_ids", "packed_identities", "packed_items"),
+		grants("EXECUTE", "packed_entry", "identity_leaf"),
 		grants("EXECUTE", "used_at", "leaders", "packed", "packed_id", "packed_by_identity", "items_by_id", "items_by_identity",
 			"last_packed_id", "repeat_reason", "confirm_packed", "unpack", "may_pack", "plan_packs", "pack", "sink_identities"),
 	)

@@ -10,20 +10,10 @@ CREATE OR REPLACE FUNCTION weir.packed_id(identity bytea)
  SET enable_bitmapscan TO 'off'
  SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
-DECLARE
-    leaf  integer := CASE length(identity) WHEN 32 THEN weir.identity_leaf(identity) END;
-    start bytea := substr(identity, 1, 10);
-    known bytea;
 BEGIN
-    SELECT entries
-      INTO known
-      FROM weir.packed_identities
-     WHERE node = ANY (ARRAY[leaf >> 24, leaf >> 21, leaf >> 18, leaf >> 15, leaf >> 12, leaf >> 9, leaf >> 6, leaf >> 3, leaf])
-       AND position(start IN entries) > 0
-     ORDER BY node;
-    IF NOT FOUND THEN
+    IF length(identity) <> 32 THEN
         RETURN NULL;
     END IF;
-    RETURN ('x' || encode(substr(known, position(start IN known) + 10, 8), 'hex'))::bit(64)::bigint;
+    RETURN (SELECT id FROM weir.packed_entry(identity));
 END
 $function$;
