@@ -109,7 +109,7 @@ func TestPlansAreByIndex(t *testing.T) {
 // Postgres takes every variant of the templates, and plans it by index, before and after it has analyzed the tables.
 func TestEveryVariantIsPlannedByIndex(t *testing.T) {
 	pgtest.Long(t)
-	notByIndex := regexp.MustCompile(`Seq Scan|Bitmap|Hash Join|Merge Join`)
+	notByIndex := regexp.MustCompile(`Seq Scan|Bitmap|Hash Join|Merge Join|Function Scan on packed_entry`)
 	f := newFixture(t, DefaultPolicy())
 	variants := allVariants()
 	check := func(t *testing.T) {
