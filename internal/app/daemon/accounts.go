@@ -80,7 +80,10 @@ func (s *billingLanes) open() error {
 		}
 		provider := s.config.Provider(name)
 		d := &destination{name: name, check: "hourly check of the " + provider + " account", log: s.log.With("lane", name)}
-		s.lanes = append(s.lanes, &billingLane{destination: d, Billing: b, provider: provider, findings: s.findings})
+		l := &billingLane{destination: d, Billing: b, provider: provider, findings: s.findings}
+		d.ask = b.Inspect
+		d.tell = l.report
+		s.lanes = append(s.lanes, l)
 	}
 	return nil
 }
@@ -101,7 +104,7 @@ func (s *billingLanes) inspect(ctx context.Context) error {
 	for _, l := range s.lanes {
 		l.inspect(ctx, firstLook)
 		var wrong []string
-		for _, p := range l.latest() {
+		for _, p := range l.found.get() {
 			if p.Fails() {
 				wrong = append(wrong, p.Name()+": "+withMeter(p)+": "+p.Fix)
 			}
@@ -114,22 +117,11 @@ func (s *billingLanes) inspect(ctx context.Context) error {
 	return nil
 }
 
-func (l *billingLane) inspect(ctx context.Context, patience time.Duration) {
-	if l.Inspect == nil {
-		return
-	}
-	asking, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if found, err := l.Inspect(asking); ctx.Err() == nil {
-		l.report(found, err)
-	}
-}
-
 // jobs keep checking the accounts after inspect.
 func (s *billingLanes) jobs() (jobs []job.Job) {
 	every := time.Hour * time.Duration(sparing(s.config))
 	for _, l := range s.lanes {
-		j := l.job(every, every/15, l.inspect)
+		j := l.job(every, every/15)
 		if l.Watch != nil {
 			j.Run = job.Infallible(func(ctx context.Context) { l.Watch(ctx, l.report) })
 		} else {
@@ -150,7 +142,7 @@ func (l *billingLane) report(found []problem.Case, err error) {
 		l.findings.DeletePartialMatch(prometheus.Labels{"exporter": l.name})
 		return
 	}
-	if len(found) == 0 && (wasUnknown || len(l.latest()) > 0) {
+	if len(found) == 0 && (wasUnknown || len(l.found.get()) > 0) {
 		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.Records.Mode(),
 			"problem", "account")
 	}
@@ -164,7 +156,7 @@ func (s *billingLanes) problems() (all []problem.Case) {
 	for _, l := range s.lanes {
 		all = append(all, l.problems()...)
 	}
-	return append(all, s.secrets.problems()...)
+	return append(all, s.secrets.found.get()...)
 }
 
 // sparing returns how many times rarer a process checks a provider's account. The relays of the first database do it at the

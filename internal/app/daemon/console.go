@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/console"
+	"github.com/weir-relay/weir/internal/app/lanes"
 )
 
 // pages is the console and its listener.
@@ -87,13 +88,7 @@ func consoleTLS(c *config.Config, log *slog.Logger) (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair.Changed = func(_ config.Secret, err error) {
-		if err != nil {
-			log.Warn("the console's certificate has changed, but can't be used; the old one stays in use", "error", err)
-			return
-		}
-		log.Info("the console's certificate has changed, and is in use")
-	}
+	pair.Changed = lanes.Reread(log, "the console's certificate")
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		text := []byte(pair.Current().Reveal())
 		certificate, err := tls.X509KeyPair(text, text)

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"reflect"
@@ -23,9 +22,11 @@ type destination struct {
 	name  string // of the lane
 	check string // for a sentence
 	log   *slog.Logger
+	ask   func(context.Context) ([]problem.Case, error) // nil if there is nothing to check
+	tell  func([]problem.Case, error)                   // gets each result of ask
 
-	found   atomic.Pointer[[]problem.Case] // by the latest check that has got an answer
-	unknown atomic.Bool                    // the latest check has got none
+	found   latest[[]problem.Case] // by the latest check that has got an answer
+	unknown atomic.Bool            // the latest check has got none
 }
 
 // firstLook limits a check before the start: the relay has to start even if the destination is unreachable.
@@ -34,14 +35,21 @@ const firstLook = 5 * time.Second
 // logLevels are those of a check's results. All others are information.
 var logLevels = map[problem.Severity]slog.Level{problem.Ticket: slog.LevelError, problem.Warning: slog.LevelWarn}
 
-func (d *destination) latest() []problem.Case {
-	return *cmp.Or(d.found.Load(), new([]problem.Case))
+func (d *destination) inspect(ctx context.Context, patience time.Duration) {
+	if d.ask == nil {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if found, err := d.ask(asking); ctx.Err() == nil {
+		d.tell(found, err)
+	}
 }
 
 // note keeps the results of a check, and logs those that are new.
 func (d *destination) note(found []problem.Case) {
 	for _, p := range found {
-		if slices.ContainsFunc(d.latest(), func(known problem.Case) bool { return reflect.DeepEqual(known, p) }) {
+		if slices.ContainsFunc(d.found.get(), func(known problem.Case) bool { return reflect.DeepEqual(known, p) }) {
 			continue
 		}
 		log := d.log.With("code", p.Name())
@@ -57,12 +65,12 @@ func (d *destination) note(found []problem.Case) {
 		}
 		log.Log(context.Background(), logLevels[p.Severity], p.Text, attrs...)
 	}
-	d.found.Store(&found)
+	d.found.set(found)
 }
 
 // problems returns the errors of the latest check.
 func (d *destination) problems() (all []problem.Case) {
-	for _, found := range d.latest() {
+	for _, found := range d.found.get() {
 		if found.Fails() && !d.unknown.Load() {
 			p := found.Kind().New(found.Fix+"; relays check again within an hour",
 				"The %s of lane `%s` has found an error: %s", d.check, d.name, withMeter(found))
@@ -80,10 +88,10 @@ func withMeter(p problem.Case) string {
 	return "meter " + p.Meter + ": " + p.Text
 }
 
-// job runs check every so often, and sooner while the destination isn't known to be right.
-func (d *destination) job(every, sooner time.Duration, check func(context.Context, time.Duration)) job.Job {
+// job inspects every so often, and sooner while the destination isn't known to be right.
+func (d *destination) job(every, sooner time.Duration) job.Job {
 	return job.Job{
-		Run: job.Infallible(func(ctx context.Context) { check(ctx, time.Minute) }),
+		Run: job.Infallible(func(ctx context.Context) { d.inspect(ctx, time.Minute) }),
 		Pause: func() time.Duration {
 			if d.unknown.Load() || len(d.problems()) > 0 {
 				return sooner
@@ -94,35 +102,24 @@ func (d *destination) job(every, sooner time.Duration, check func(context.Contex
 }
 
 // brokers are the lanes whose destinations can be set up to lose what they have accepted. No finding stops a lane.
-type brokers []*broker
-
-type broker struct {
-	*destination
-	exporter exporter.Broker
-}
+type brokers []*destination
 
 func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
 	for _, l := range sending {
 		if e, ok := l.Exporter.(exporter.Broker); ok {
 			d := &destination{name: l.Name, check: "check of the broker", log: log.With("lane", l.Name)}
-			all = append(all, &broker{destination: d, exporter: e})
+			d.ask = func(ctx context.Context) ([]problem.Case, error) { return lanes.Check(ctx, e, providers.Broker), nil }
+			d.tell = func(found []problem.Case, _ error) { d.note(found) }
+			all = append(all, d)
 		}
 	}
 	return all
 }
 
-func (b *broker) inspect(ctx context.Context, patience time.Duration) {
-	asking, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if found := lanes.Check(asking, b.exporter, providers.Broker); ctx.Err() == nil {
-		b.note(found)
-	}
-}
-
 // jobs check each broker now and every hour, or every minute while it has an error.
 func (all brokers) jobs() (jobs []job.Job) {
 	for _, b := range all {
-		jobs = append(jobs, b.job(time.Hour, time.Minute, b.inspect))
+		jobs = append(jobs, b.job(time.Hour, time.Minute))
 	}
 	return jobs
 }

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -29,14 +29,15 @@ type healthWatch struct {
 
 	seen       int64 // changes at the latest look
 	looked     time.Time
-	failed     bool                           // the latest look
-	allStandBy bool                           // at the latest look
-	known      []problem.Case                 // after the latest look that has worked
-	inspected  []problem.Case                 // those of the latest inspection that a look has found
-	open       atomic.Pointer[[]problem.Case] // nil before the first look
-	checked    atomic.Bool                    // a look has worked; set after open
-	// current is when a look last read the lanes and the queue, or when the watch began. It is nil after one that couldn't.
-	current atomic.Pointer[time.Time]
+	failed     bool           // the latest look
+	allStandBy bool           // at the latest look
+	known      []problem.Case // after the latest look that has worked
+	inspected  []problem.Case // those of the latest inspection that a look has found
+	open       latest[[]problem.Case]
+	unbilled   latest[unbilled.Usage] // nil if the latest look couldn't read it
+	checked    atomic.Bool            // a look has worked; set after open
+	// current is when a look last read the lanes and the queue, or when the watch began. It is zero after one that couldn't.
+	current latest[time.Time]
 }
 
 // outdatedAfter is how long the looks may have to wait, as behind a long audit, before the gauge no longer relies on them.
@@ -67,19 +68,22 @@ func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 // look reads the problems. Only a check that works ends one: what can't be read now stays as it was.
 func (w *healthWatch) look(ctx context.Context) error {
 	o, err := w.read(ctx)
+	var usage unbilled.Usage
 	if err == nil {
+		usage = o.Usage
 		err = ctx.Err()
 	}
+	w.unbilled.set(usage)
 	w.failed = err != nil
 	if err != nil {
-		w.current.Store(nil)
+		w.current.set(time.Time{})
 		// Whatever the cause, most alerts are blind now.
-		w.open.Store(new(append(slices.Clip(w.known), problem.Unchecked("weir's state", err).As(problem.Ticket))))
+		w.open.set(append(slices.Clip(w.known), problem.Unchecked("weir's state", err).As(problem.Ticket)))
 		return err
 	}
-	w.current.Store(new(time.Now()))
+	w.current.set(time.Now())
 	if o.BacklogErr != nil || o.QueueErr != nil {
-		w.current.Store(nil)
+		w.current.set(time.Time{})
 	}
 	w.allStandBy = o.Flow != nil && o.AllStandBy()
 	if w.standstill != nil {
@@ -97,7 +101,7 @@ func (w *healthWatch) look(ctx context.Context) error {
 		open = withEarlier(open, w.inspected)
 	}
 	w.known = open
-	w.open.Store(&open)
+	w.open.set(open)
 	w.checked.Store(true)
 	w.log.update(ctx, open)
 	return nil
@@ -116,7 +120,7 @@ func withEarlier(found, earlier []problem.Case) []problem.Case {
 
 // problems returns those of the latest look, with what the relay knows by itself. It is safe for concurrent use.
 func (w *healthWatch) problems() []problem.Case {
-	open := *cmp.Or(w.open.Load(), new([]problem.Case))
+	open := w.open.get()
 	if w.own == nil {
 		return open
 	}
@@ -124,8 +128,7 @@ func (w *healthWatch) problems() []problem.Case {
 	if !ok {
 		return open
 	}
-	current := w.current.Load()
-	return admin.WithOwn(open, status, current == nil || time.Since(*current) > outdatedAfter)
+	return admin.WithOwn(open, status, time.Since(w.current.get()) > outdatedAfter)
 }
 
 func (w *healthWatch) scrape(s metric.Scrape) {
@@ -142,6 +145,7 @@ func (w *healthWatch) scrape(s metric.Scrape) {
 	for l, n := range counts {
 		problems(n, l.code, l.lane, l.severity, l.level)
 	}
+	scrapeUnbilled(s, w.unbilled.get())
 }
 
 func jobMetrics(runner *job.Runner) metric.Scraped {

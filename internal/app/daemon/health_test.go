@@ -36,7 +36,7 @@ func TestOnlyASuccessfulCheckEndsAProblem(t *testing.T) {
 		w.read = func(context.Context) (*admin.Overview, error) { return &step.overview, step.err }
 		err := w.look(t.Context())
 		var codes []string
-		for _, p := range *w.open.Load() {
+		for _, p := range w.open.get() {
 			codes = append(codes, p.Code)
 		}
 		if got := strings.Join(codes, " "); got != step.want || err != step.err {

@@ -20,7 +20,7 @@ import (
 func (w *work) noteLanes() func(context.Context) error {
 	var noted []home.LaneFact
 	note := func(ctx context.Context) error {
-		facts := laneFacts(w.Settings, w.sending, w.doubts.meters())
+		facts := laneFacts(w.Settings, w.sending, w.doubts.get().names)
 		if slices.Equal(facts, noted) {
 			return nil
 		}
@@ -60,22 +60,12 @@ func laneFacts(c *config.Config, sending []relay.LaneConfig, doubted []string) (
 			if m.Lane != l.Name || slices.Contains(doubted, name) {
 				continue
 			}
-			for _, other := range metersBeside(c, name) {
-				if !slices.Contains(doubted, other) {
+			for other := range sorted.Map(c.Usage.Meters) { // also the meter itself
+				if c.Event(other) == c.Event(name) && !slices.Contains(doubted, other) {
 					add("beside "+name, other)
 				}
 			}
 		}
 	}
 	return all
-}
-
-// metersBeside returns the meters that are sent to the same event as one, and that meter itself.
-func metersBeside(c *config.Config, meter string) (names []string) {
-	for name := range sorted.Map(c.Usage.Meters) {
-		if c.Event(name) == c.Event(meter) {
-			names = append(names, name)
-		}
-	}
-	return names
 }

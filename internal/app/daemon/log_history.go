@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/logtap"
 )
 
 // logHistory remembers which problems the parts of a relay have logged, so that the health check doesn't repeat them.
@@ -26,7 +28,17 @@ type logTopic struct {
 
 // logger returns a logger whose lines are remembered.
 func (h *logHistory) logger(log *slog.Logger) *slog.Logger {
-	return slog.New(historyHandler{Handler: log.Handler(), history: h})
+	return logtap.Logger(log.Handler(), func(ctx context.Context, to slog.Handler, database string, r slog.Record) error {
+		for a := range r.Attrs {
+			if a.Key != "problem" || r.Level < slog.LevelInfo {
+				continue
+			}
+			for problem := range strings.FieldsSeq(a.Value.String()) {
+				h.note(logTopic{database: database, problem: problem, ended: r.Level < slog.LevelWarn}, r.Time)
+			}
+		}
+		return to.Handle(ctx, r)
+	})
 }
 
 func (h *logHistory) note(topic logTopic, at time.Time) {
@@ -54,38 +66,4 @@ func (h *logHistory) lines(database, code string) (began, ended time.Time) {
 		}
 	}
 	return began, ended
-}
-
-// historyHandler is a slog.Handler that notes its lines in a logHistory.
-type historyHandler struct {
-	slog.Handler
-	history  *logHistory
-	database string
-}
-
-func (h historyHandler) Handle(ctx context.Context, r slog.Record) error {
-	for a := range r.Attrs {
-		if a.Key != "problem" || r.Level < slog.LevelInfo {
-			continue
-		}
-		for problem := range strings.FieldsSeq(a.Value.String()) {
-			h.history.note(logTopic{database: h.database, problem: problem, ended: r.Level < slog.LevelWarn}, r.Time)
-		}
-	}
-	return h.Handler.Handle(ctx, r)
-}
-
-func (h historyHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	for _, a := range attrs {
-		if a.Key == "database" {
-			h.database = a.Value.String()
-		}
-	}
-	h.Handler = h.Handler.WithAttrs(attrs)
-	return h
-}
-
-func (h historyHandler) WithGroup(name string) slog.Handler {
-	h.Handler = h.Handler.WithGroup(name)
-	return h
 }

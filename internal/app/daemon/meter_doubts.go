@@ -3,29 +3,15 @@ package daemon
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/providers"
 )
 
-// meterDoubts has the meters whose settings this relay must not store. It is safe for concurrent use.
+// meterDoubts has the meters whose settings this relay must not store.
 type meterDoubts struct {
-	mu    sync.Mutex
-	names []string // never changed, only replaced
-	held  []string // likewise: those of them whose usage must wait
-}
-
-func (d *meterDoubts) meters() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.names
-}
-
-func (d *meterDoubts) heldMeters() []string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.held
+	names []string
+	held  []string // those of them whose usage must wait
 }
 
 // doubtMeters finds them: those with a question, and those that the provider's meter would bill wrongly.
@@ -35,20 +21,18 @@ func (w *work) doubtMeters(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.doubts.mu.Lock()
-	defer w.doubts.mu.Unlock()
 	var names, held []string
 	for _, q := range questions {
 		names = append(names, q.Meter)
 		if q.Unbilled {
 			held = append(held, q.Meter)
 		}
-		if !slices.Contains(w.doubts.names, q.Meter) {
+		if !slices.Contains(w.doubts.get().names, q.Meter) {
 			w.log.Error(q.Text, "meter", q.Meter, "hint", q.Fix, "problem", q.Code)
 		}
 	}
 	for _, l := range w.accounts.lanes {
-		for _, p := range l.latest() { // its check has logged it
+		for _, p := range l.found.get() { // its check has logged it
 			for name, m := range sorted.Map(c.Usage.Meters) {
 				if p.Is(providers.WrongFormula) && m.Lane == l.name && c.Event(name) == p.Meter {
 					names = append(names, name)
@@ -56,7 +40,6 @@ func (w *work) doubtMeters(ctx context.Context) error {
 			}
 		}
 	}
-	w.doubts.names = names
-	w.doubts.held = held
+	w.doubts.set(meterDoubts{names: names, held: held})
 	return nil
 }

@@ -27,10 +27,9 @@ func (w *work) record(reconcilers map[string]*reconcile.Reconciler) *monitor.Rec
 	watched := admin.Of(w.with.All, w.Database, w.log)
 	watch := &healthWatch{read: watched.Overview, changes: recorder.Changes}
 	watch.log = &problemLog{log: w.log, history: &w.with.logged, database: w.Label}
-	watch.read = w.measureUnbilled(watch.read)
 	watch.standstill = &w.standstill
 	watch.own = func() (relay.Status, bool) { return w.relay.Status(), w.outage.recovered() }
-	watch.current.Store(new(time.Now()))
+	watch.current.set(time.Now())
 	var lock sync.Mutex
 	w.jobs = append(append(w.jobs, auditor.Jobs(&lock)...), watch.job(&lock, w.outage.recovered))
 	w.loops = append(w.loops, recorder.Run)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/logtap"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
@@ -62,7 +63,9 @@ func newOutageWatch(log *slog.Logger, ping func(context.Context) error, blocked 
 
 // logger returns the logger for all parts that work with the database.
 func (w *outageWatch) logger() *slog.Logger {
-	return slog.New(outageFilter{Handler: w.log.Handler(), watch: w})
+	return logtap.Logger(w.log.Handler(), func(_ context.Context, to slog.Handler, _ string, r slog.Record) error {
+		return w.take(heldLine{to: to, record: r})
+	})
 }
 
 // run watches until ctx ends.
@@ -166,10 +169,7 @@ func (w *outageWatch) take(line heldLine) error {
 	if failure && !w.down && w.watching && len(w.held) < mostHeld {
 		line.record = line.record.Clone()
 		w.held = append(w.held, line)
-		select {
-		case w.wake <- struct{}{}:
-		default:
-		}
+		nudge(w.wake)
 		return nil
 	}
 	return line.write(failure && w.covers(line) || w.explains(failedSince))
@@ -224,24 +224,6 @@ func (w *outageWatch) scrape(m metric.Scrape) {
 	}
 	m.Value("database_reachable", metric.Flag(!down),
 		"0 while the relay can't connect to Postgres, or gets no answer from it, else 1.")
-}
-
-// outageFilter is a slog.Handler that passes its lines through an outageWatch.
-type outageFilter struct {
-	slog.Handler
-	watch *outageWatch
-}
-
-func (f outageFilter) Handle(_ context.Context, r slog.Record) error {
-	return f.watch.take(heldLine{to: f.Handler, record: r})
-}
-
-func (f outageFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return outageFilter{Handler: f.Handler.WithAttrs(attrs), watch: f.watch}
-}
-
-func (f outageFilter) WithGroup(name string) slog.Handler {
-	return outageFilter{Handler: f.Handler.WithGroup(name), watch: f.watch}
 }
 
 // pingDatabase returns why a database doesn't answer. The pool alone can't tell: all its connections may be busy, or

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
@@ -16,14 +15,12 @@ import (
 )
 
 // followPayers adds what copies the application's view of customers, and what stands in for a learner of periods in
-// the lanes that have none.
+// the lanes that have none. Call it after keepCalendar.
 func (w *work) followPayers(counter *count.Counter) {
 	c := w.Settings
 	unread := slices.Collect(maps.Keys(c.Lanes))
-	for _, l := range w.accounts.lanes {
-		if learner := lanes.Learner(c, w.Pool, w.with.All, l.name, l.Records, l.log); learner != nil && len(learner.Meters) > 0 {
-			unread = slices.DeleteFunc(unread, func(lane string) bool { return lane == l.name })
-		}
+	for _, l := range w.learners {
+		unread = slices.DeleteFunc(unread, func(lane string) bool { return lane == l.Lane })
 	}
 	mirror := newMirror(c, w.Pool)
 	if mirror != nil {

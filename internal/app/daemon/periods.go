@@ -21,7 +21,6 @@ import (
 // calendar is the part of weir run that learns billing periods, and repeats levels as periods begin.
 type calendar struct {
 	*work
-	learners []*periods.Learner
 	repeated []string // meters
 	unread   []string // meters that keep their stored rule, until that is read
 	interval time.Duration
@@ -132,19 +131,17 @@ func (k *calendar) learnOnce(ctx context.Context) error {
 // learn makes the rounds that are due, and returns the time until the next.
 func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error) {
 	next = k.interval
-	ran := false
 	k.unlearnt = len(k.learners) > 0
 	for _, l := range k.learners {
 		if !k.Settings.First() { // the first database learns for all
 			failed = errors.Join(failed, periods.Await(ctx, k.Pool, l.Lane, k.Settings.Labels()[0], k.interval))
-			ran = true
 			continue
 		}
 		due, err := l.RunIfDue(ctx)
 		failed = errors.Join(failed, err)
-		next, ran = min(next, due), true
+		next = min(next, due)
 	}
-	if ran {
+	if len(k.learners) > 0 {
 		states, err := k.readPeriods(ctx)
 		failed = cmp.Or(failed, err)
 		k.unlearnt = slices.ContainsFunc(states, func(s periods.State) bool { return s.Error != "" })

@@ -30,10 +30,7 @@ func (p *polledPosition) set(position uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if position != p.position {
-		select {
-		case p.moved <- struct{}{}:
-		default:
-		}
+		nudge(p.moved)
 	}
 	p.position = position
 	p.at = time.Now()
@@ -47,14 +44,4 @@ func (p *polledPosition) get() uint64 {
 		return 0
 	}
 	return p.position
-}
-
-// streamMoves has a value if the stream's position has moved since the last one was taken.
-type streamMoves chan struct{}
-
-func (m streamMoves) note() {
-	select {
-	case m <- struct{}{}:
-	default:
-	}
 }

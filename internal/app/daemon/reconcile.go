@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 )
 
 // reconcile adds the billing lanes' reconcilers, and returns them by lane. Where reconciling is off, they only compare
@@ -67,15 +68,17 @@ func (w *work) reconcileOnce(ctx context.Context, reconcilers map[string]*reconc
 
 // listenForWebhooks takes the providers' webhooks.
 func (p *process) listenForWebhooks(address string) (*listener, error) {
-	var all []lanes.Billing
+	var hearing []reports.Lane
 	for _, l := range p.accounts.lanes {
-		all = append(all, l.Billing)
+		if l.Webhook != nil {
+			hearing = append(hearing, *l.Webhook)
+		}
 	}
 	log := p.accounts.on(p.All[0]).log
-	handler, hearing := lanes.Webhooks(p.All, all, log)
+	handler := reports.HandlerOf(lanes.Databases(p.All), hearing, log)
 	l, err := bind(address, "http.webhooks, or off", handler, log)
 	if err == nil {
-		log.Info("listening for webhooks", "address", l.address(), "lanes", hearing)
+		log.Info("listening for webhooks", "address", l.address(), "lanes", len(hearing))
 	}
 	return l, err
 }

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,7 +38,7 @@ type remover struct {
 	readAt  time.Time
 	unasked []string
 
-	stuck atomic.Pointer[[]problem.Case] // lanes whose old items the latest round has left
+	stuck latest[[]problem.Case] // lanes whose old items the latest round has left
 
 	removed              *prometheus.CounterVec
 	failing, unconfirmed *prometheus.GaugeVec
@@ -67,7 +66,6 @@ func (w *work) remover() *remover {
 			"Items that are older than their lane keeps them, and stay because nothing has confirmed them. Counted 10,000 items at a time.",
 			"exporter"),
 	}
-	r.stuck.Store(new([]problem.Case))
 	for _, rule := range w.Settings.Removals() {
 		r.lanes = append(r.lanes, &removingLane{
 			Lane: retention.Lane{Store: r.store, Rule: rule, Interval: w.Settings.Retention.Interval},
@@ -154,12 +152,12 @@ func (r *remover) ready() bool {
 		return true
 	}
 	r.unconfirmed.Reset()
-	r.stuck.Store(new([]problem.Case))
+	r.stuck.set(nil)
 	return false
 }
 
 func (r *remover) problems() []problem.Case {
-	all := slices.Clone(*r.stuck.Load())
+	all := slices.Clone(r.stuck.get())
 	for i, p := range all {
 		if time.Since(*p.Since) < retention.Grace {
 			all[i].Set(problem.Warning)
@@ -176,7 +174,6 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		return 0, err
 	}
 	var stuck []problem.Case
-	defer r.stuck.Store(&stuck)
 	for _, l := range r.lanes {
 		if slices.Contains(r.unasked, l.Rule.Lane) {
 			continue
@@ -196,6 +193,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		p.Since = new(l.staying)
 		stuck = append(stuck, p)
 	}
+	r.stuck.set(stuck)
 	return removed, failed
 }
 
@@ -230,14 +228,12 @@ func (r *remover) readLanes(ctx context.Context) error {
 func (r *remover) removeFrom(ctx context.Context, l *removingLane) (removed int64) {
 	name := l.Rule.Lane
 	removed, l.failure = l.Remove(ctx)
-	if l.failure != nil {
-		r.unconfirmed.DeleteLabelValues(name)
-	} else {
-		r.unconfirmed.WithLabelValues(name).Set(float64(l.Unconfirmed))
-	}
 	pause := l.Pause()
 	if l.failure != nil {
+		r.unconfirmed.DeleteLabelValues(name)
 		pause = min(l.Interval, time.Minute)
+	} else {
+		r.unconfirmed.WithLabelValues(name).Set(float64(l.Unconfirmed))
 	}
 	l.dueAt = time.Now().Add(pause)
 	return removed

@@ -13,7 +13,7 @@ func TestUnconfirmedItemsCallNobodyAtFirst(t *testing.T) {
 		stuck := retention.Unconfirmed.New("", "")
 		stuck.Since = new(time.Now().Add(-age))
 		var r remover
-		r.stuck.Store(&[]problem.Case{stuck})
+		r.stuck.set([]problem.Case{stuck})
 		if got := r.problems()[0].Severity; got != want {
 			t.Errorf("after %v: got %s, want %s", age, got, want)
 		}

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -16,9 +15,7 @@ import (
 // secret expires or its relay restarts, so nothing else would tell in time.
 type secretWatch struct {
 	config *config.Config
-
-	mu    sync.Mutex
-	found []problem.Case
+	found  latest[[]problem.Case]
 }
 
 const checkSecretsEvery = 30 * time.Second
@@ -37,13 +34,5 @@ func (w *secretWatch) check(context.Context) {
 			found = append(found, p.In(lane))
 		}
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.found = found
-}
-
-func (w *secretWatch) problems() []problem.Case {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.found
+	w.found.set(found)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/fanout"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/deliver/host"
 	"github.com/weir-relay/weir/relay"
 )
@@ -83,7 +84,8 @@ type work struct {
 
 	flushing      chan struct{} // wakes the calendar, since a flush may wait for subscriptions
 	schemaChecked bool
-	doubts        meterDoubts
+	doubts        latest[meterDoubts]
+	learners      []*periods.Learner // of the lanes that have meters
 }
 
 // atHome reports whether the database is known not to be a copy.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/inserted"
@@ -30,15 +29,14 @@ type subscriptions struct {
 	feed      *inserted.Feed
 	desks     map[string]*handover.Desk // by lane, for the lanes that movers fill
 	followers map[string]*subscription.Follower
-	movers    []*subscription.Follower                       // those of followers that empty an outbox table
-	relay     *relay.Relay                                   // is told of moved items; nil if nothing is sent. It is set before a follower runs.
-	status    atomic.Pointer[map[string]subscription.Status] // empty while it isn't known
+	movers    []*subscription.Follower               // those of followers that empty an outbox table
+	relay     *relay.Relay                           // is told of moved items; nil if nothing is sent. It is set before a follower runs.
+	status    latest[map[string]subscription.Status] // empty while it isn't known
 }
 
 func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slog.Logger) *subscriptions {
 	s := &subscriptions{db: db, log: log, feed: inserted.NewFeed(), followers: map[string]*subscription.Follower{}}
 	s.desks = map[string]*handover.Desk{}
-	s.status.Store(new(map[string]subscription.Status))
 	for name, entry := range entries {
 		if entry.Table == "" {
 			s.followers[name] = subscription.NewFollower(db, name, entry.Config, log)
@@ -161,14 +159,14 @@ func (s *subscriptions) look(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	all, err := subscription.ReadStatus(routine.Check(ctx), s.db) // a relay that follows none need not read them; a follower says what fails
-	was, now := *s.status.Load(), map[string]subscription.Status{}
+	was, now := s.status.get(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {
 			s.log.Error("the subscription needs a person", "subscription", one.Name, "error", one.Problem,
 				"problem", subscription.Failing.Code)
 		}
 	}
-	s.status.Store(&now)
+	s.status.set(now)
 	return job.Reported(err)
 }
 
@@ -176,7 +174,7 @@ func (s *subscriptions) look(ctx context.Context) error {
 // subscription, or doesn't let the relay read it.
 func (s *subscriptions) problems() (all []problem.Case) {
 	for name, f := range sorted.Map(s.followers) {
-		if _, known := (*s.status.Load())[name]; !known && f.Failing.Load() {
+		if _, known := s.status.get()[name]; !known && f.Failing.Load() {
 			all = append(all, subscription.Failing.New("the relay's log says why, and `weir doctor` what to do",
 				"the rows of subscription %s don't become items", name))
 		}
@@ -197,7 +195,7 @@ func (s *subscriptions) scrape(m metric.Scrape) {
 	failing := m.Series("subscription_failing",
 		"Whether a subscription fails, is set up wrongly, or is followed by no relay: 1 or 0.", "subscription")
 	fails := map[string]bool{}
-	for name, one := range *s.status.Load() {
+	for name, one := range s.status.get() {
 		held(float64(one.Held), name)
 		fails[name] = one.Problem != ""
 	}

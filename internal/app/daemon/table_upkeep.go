@@ -54,10 +54,7 @@ func passOn(ctx context.Context, signals <-chan struct{}, channels ...chan<- str
 		case <-signals:
 		}
 		for _, c := range channels {
-			select {
-			case c <- struct{}{}:
-			default:
-			}
+			nudge(c)
 		}
 	}
 }

@@ -1,31 +1,9 @@
 package daemon
 
 import (
-	"context"
-	"sync/atomic"
-
-	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/core/metric"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 )
-
-type overviewReader = func(context.Context) (*admin.Overview, error)
-
-// measureUnbilled adds the metrics of unbilled usage. They show the latest overview that the returned function has read.
-func (w *work) measureUnbilled(read overviewReader) overviewReader {
-	var latest atomic.Pointer[unbilled.Usage]
-	latest.Store(new(unbilled.Usage))
-	w.metrics.Add(metric.Scraped(func(s metric.Scrape) { scrapeUnbilled(s, *latest.Load()) }))
-	return func(ctx context.Context) (*admin.Overview, error) {
-		o, err := read(ctx)
-		var usage unbilled.Usage
-		if err == nil {
-			usage = o.Usage
-		}
-		latest.Store(&usage)
-		return o, err
-	}
-}
 
 // mostUnbilledSeries limits each metric, since a producer can make up any number of meters.
 const mostUnbilledSeries = 200

@@ -26,7 +26,7 @@ import (
 )
 
 // countUsage adds what counts the rows of weir.usage. Without meters, it only watches for usage that no relay counts.
-func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, streamed streamMoves, lag *usageLag) {
+func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, streamed chan struct{}, lag *sourceLag) {
 	c := w.Settings
 	plans := func() []count.Plan { return count.Plans(w.relay.Relays()) }
 	if len(c.Usage.Meters) == 0 {
@@ -42,12 +42,12 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 	}
 	counter.Admit = func(ctx context.Context) ([]string, error) {
 		err := w.doubtMeters(ctx)
-		return w.doubts.meters(), err
+		return w.doubts.get().names, err
 	}
 	answers := c.MeterAnswers()
 	counter.Answers = func() store.Answers {
 		current := answers
-		current.Misdirected = w.doubts.heldMeters()
+		current.Misdirected = w.doubts.get().held
 		return current
 	}
 	counter.Position = func() uint64 { return cmp.Or(w.relay.Position(), polled.get()) }
@@ -58,7 +58,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 	for _, m := range c.Usage.Meters {
 		if m.SendsEarly() {
 			lag.counter = counter
-			lag.unread.lanes = append(lag.unread.lanes, m.Lane)
+			lag.inWindows.lanes = append(lag.inWindows.lanes, m.Lane)
 		}
 	}
 	w.followPayers(counter)
@@ -173,10 +173,8 @@ func usageFails(m metric.Scrape, fails bool) {
 func laneModes(sending []relay.LaneConfig) map[string]string {
 	modes := map[string]string{}
 	for _, l := range sending {
-		if e, ok := l.Exporter.(exporter.Scoped); ok {
-			if mode := e.Scope().Mode; mode != "" {
-				modes[l.Name] = mode
-			}
+		if e, ok := l.Exporter.(exporter.Scoped); ok && e.Scope().Mode != "" {
+			modes[l.Name] = e.Scope().Mode
 		}
 	}
 	return modes

@@ -29,13 +29,13 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		return nil, err
 	}
 	subscribed := newSubscriptions(c.Subscriptions, pool, log)
-	streamed := make(streamMoves, 1)
-	var stream *replication.Config // nil if switched off
+	streamed := make(chan struct{}, 1) // has a value if the stream's position has moved since the last was taken
+	var stream *replication.Config     // nil if switched off
 	if c.Replication.Enabled {
 		config := lanes.Replication(c, log)
 		subscribed.listen(&config)
-		config.AllStandBy = s.standstill.since
-		config.OnAdvance = streamed.note
+		config.AllStandBy = s.standstill.since.get
+		config.OnAdvance = func() { nudge(streamed) }
 		stream = &config
 	}
 	polled := newPolledPosition(c.Relay.PollInterval, c.Usage.Interval)
@@ -45,13 +45,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	}
 	policy := c.Policy
 	policy.MaxAttemptsSet = c.Origin("policy.max_attempts").Kind != ""
-	inTables := newTableLag(c.Subscriptions, pool, subscribed)
-	inWindows := &usageLag{db: pool}
-	sourceLag := func(ctx context.Context) map[string]time.Duration {
-		lags := inTables.byLane(ctx)
-		inWindows.addTo(ctx, lags)
-		return lags
-	}
+	lag := newSourceLag(c.Subscriptions, pool, subscribed)
 	relaying := relay.Config{
 		Pool:          pool,
 		Replication:   stream,
@@ -76,7 +70,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		Missing:   func(ctx context.Context) (string, error) { return doctor.Missing(ctx, pool) },
 		Servers:   &s.with.servers,
 		LeaderLag: func(ctx context.Context) (time.Duration, error) { return monitor.LeaderLag(ctx, pool) },
-		SourceLag: sourceLag,
+		SourceLag: lag.byLane,
 		Databases: len(s.with.Settings.Served()),
 		OnPoll:    onPoll,
 		Desks:     subscribed.desks,
@@ -96,9 +90,9 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 	w.metrics.Add(jobMetrics(runner))
 	recorder := w.record(reconcilers)
 	w.keepCalendar()
-	w.countUsage(recorder, polled, streamed, inWindows)
+	w.countUsage(recorder, polled, streamed, lag)
 	w.follow(subscribed, polled)
-	w.metrics.Add(metric.Scraped(inTables.scrape))
+	w.metrics.Add(metric.Scraped(lag.scrape))
 	old := w.remover()
 	invoices := w.invoiceKeepers(reconcilers)
 	recorder.Problems = func() []problem.Case {

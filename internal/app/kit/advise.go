@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/logtap"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
@@ -44,36 +45,23 @@ func AdviseJSON(c *config.Config, text []byte) []byte {
 	}
 }
 
-// adviser is a log handler that applies Advise to hints, for the database that the attribute database names.
-type adviser struct {
-	slog.Handler
-	settings *config.Config
-}
-
-func (h adviser) WithAttrs(attrs []slog.Attr) slog.Handler {
-	for _, a := range attrs {
-		if a.Key == "database" && slices.Contains(h.settings.Labels(), a.Value.String()) {
-			h.settings = h.settings.For(a.Value.String())
+// adviseLog applies Advise to the hints of a log, for the database that each line is about.
+func adviseLog(all *config.Config) logtap.Func {
+	return func(ctx context.Context, to slog.Handler, database string, r slog.Record) error {
+		settings := all
+		if slices.Contains(all.Labels(), database) {
+			settings = all.For(database)
 		}
-	}
-	return adviser{h.Handler.WithAttrs(attrs), h.settings}
-}
-
-func (h adviser) WithGroup(name string) slog.Handler {
-	return adviser{h.Handler.WithGroup(name), h.settings}
-}
-
-func (h adviser) Handle(ctx context.Context, r slog.Record) error {
-	if h.settings.Label() == "" {
-		return h.Handler.Handle(ctx, r)
-	}
-	advised := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
-	r.Attrs(func(a slog.Attr) bool {
-		if a.Key == "error" || slices.Contains(advising, a.Key) {
-			a.Value = slog.StringValue(h.settings.Advise(a.Value.Resolve().String()))
+		if settings.Label() == "" {
+			return to.Handle(ctx, r)
 		}
-		advised.AddAttrs(a)
-		return true
-	})
-	return h.Handler.Handle(ctx, advised)
+		advised := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
+		for a := range r.Attrs {
+			if a.Key == "error" || slices.Contains(advising, a.Key) {
+				a.Value = slog.StringValue(settings.Advise(a.Value.Resolve().String()))
+			}
+			advised.AddAttrs(a)
+		}
+		return to.Handle(ctx, advised)
+	}
 }

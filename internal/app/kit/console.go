@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/app/config"
+	"github.com/weir-relay/weir/internal/base/logtap"
 	"github.com/weir-relay/weir/internal/base/redact"
 )
 
@@ -44,7 +45,7 @@ func (a *App) Logger(c *config.Config) *slog.Logger {
 		h = slog.NewJSONHandler(a.console.lines, options)
 	}
 	if c.Labels() != nil {
-		h = adviser{h, c}
+		return logtap.Logger(h, adviseLog(c))
 	}
 	return slog.New(h)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
 	"github.com/weir-relay/weir/internal/engine/count"
@@ -17,14 +16,10 @@ func TestUnreadLagIsNotZero(t *testing.T) {
 	db := pgtest.Migrated(t)
 	pool := relaytest.Pool(t, db)
 	entries := outboxtable.Settings{"orders": {Table: "public.outbox", Items: map[string]outboxtable.Item{"hooks": {}}}}
-	inTables := newTableLag(entries, pool, newSubscriptions(entries, pool, slog.Default()))
-	inWindows := &usageLag{db: pool, counter: new(count.Counter), unread: unreadLag{lanes: []string{"stripe"}}}
-
-	read := func(ctx context.Context) map[string]time.Duration {
-		lags := inTables.byLane(ctx)
-		inWindows.addTo(ctx, lags)
-		return lags
-	}
+	lag := newSourceLag(entries, pool, newSubscriptions(entries, pool, slog.Default()))
+	lag.counter = new(count.Counter)
+	lag.inWindows.lanes = []string{"stripe"}
+	read := lag.byLane
 
 	tooLate, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
@@ -35,8 +30,8 @@ func TestUnreadLagIsNotZero(t *testing.T) {
 		t.Errorf("while nothing waits, the lags are %v", lags)
 	}
 
-	inTables.db = pgtest.Open(t, db.URL(), map[string]string{"role": "pg_monitor"})
-	if _, err := inTables.read(t.Context()); err == nil {
+	lag.db = pgtest.Open(t, db.URL(), map[string]string{"role": "pg_monitor"})
+	if _, err := lag.readTables(t.Context()); err == nil {
 		t.Fatal("the role may read the lag")
 	}
 	if lags := read(t.Context()); len(lags) > 0 {
