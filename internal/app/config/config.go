@@ -2,6 +2,7 @@ package config
 
 import (
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
@@ -265,11 +266,12 @@ func (c *Config) RedactData(text string) string { return c.secrets.Data(text) }
 func (c *Config) File() string { return c.file }
 
 // Origin returns where the value of path comes from.
-func (c *Config) Origin(path string) Origin {
-	for _, l := range c.settings {
-		if l.path == path {
-			return l.from
-		}
+func (c *Config) Origin(path string) Origin { return c.leaf(path).from }
+
+// leaf returns a setting, or the zero leaf if there is none.
+func (c *Config) leaf(path string) leaf {
+	if i := slices.IndexFunc(c.settings, func(l leaf) bool { return l.path == path }); i >= 0 {
+		return c.settings[i]
 	}
-	return Origin{}
+	return leaf{}
 }

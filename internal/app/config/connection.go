@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/setting"
 )
 
@@ -43,7 +44,14 @@ func (c *Config) checkFiles(dsn DSN) error {
 	return nil
 }
 
-func (c *Config) checkConnection(wrong *setting.Problems, path setting.Path, dsn DSN) {
-	err := c.connection(dsn)
-	wrong.Check(err == nil, path, "%v", err)
+// validateConnections checks the connection strings of the database that the settings are for.
+func (c *Config) validateConnections(wrong *setting.Problems) {
+	d := &c.Database
+	checkError(wrong, setting.Path(c.Path("url")), c.connection(d.URL))
+	if c.label != "" {
+		checkError(wrong, setting.Path(c.Path("console_url")), c.connection(c.HTTP.Console.DatabaseURL))
+	}
+	if d.ReplicationURL != d.URL {
+		checkError(wrong, setting.Path(c.Path("replication_url")), c.connection(d.ReplicationURL))
+	}
 }

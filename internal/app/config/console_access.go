@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weir-relay/weir/internal/base/setting"
 )
@@ -30,8 +29,7 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 		wrong.Check(setting.Loopback(host) || s.HasUsers(), at+".users", "is missing: a console that other machines can reach needs it, users_file or proxy.user_header")
 	}
 	wrong.Check(basePath.MatchString(s.BasePath), at+".base_path", "%s is not a path: begin and end it with a slash, as in /ops/weir/", s.BasePath)
-	err := c.learnUsers(s.Users)
-	wrong.Check(err == nil, at+".users", "%v", err)
+	checkError(wrong, at+".users", c.learnUsers(s.Users))
 	wrong.Check((s.CertificateFile == "") == (s.KeyFile == ""), at+".key_file", "and http.console.certificate_file need each other: set both")
 	for _, address := range s.Proxy.Addresses {
 		network, err := parseNetwork(address)
@@ -42,7 +40,7 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 	for _, key := range s.Redact {
 		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", setting.Text(key))
 	}
-	c.checkConnection(wrong, at+".database_url", s.DatabaseURL)
+	checkError(wrong, at+".database_url", c.connection(s.DatabaseURL))
 }
 
 // ConsoleUsers returns the lines of http.console.users, or of its file.
@@ -101,7 +99,7 @@ func (c *Config) learnUsers(s Secret) error {
 // been replaced, the old pair stays in use.
 func (c *Config) ConsoleCertificate() (*Rotating, error) {
 	s := &c.HTTP.Console
-	read := func() (Secret, error) {
+	return newRotating(func() (Secret, error) {
 		certificate, err := readGuarded(s.CertificateFile, settingsSize)
 		if err != nil {
 			return "", fmt.Errorf("http.console.certificate_file %s: %w", shownPath(s.CertificateFile), reason(err))
@@ -114,10 +112,5 @@ func (c *Config) ConsoleCertificate() (*Rotating, error) {
 			return "", errors.New("http.console.certificate_file and key_file aren't a pair: write a certificate and its key into them, as PEM")
 		}
 		return Secret(string(certificate) + "\n" + string(key)), nil
-	}
-	found, err := read()
-	if err != nil {
-		return nil, err
-	}
-	return &Rotating{read: read, current: found, looked: time.Now()}, nil
+	})
 }

@@ -112,11 +112,7 @@ func (c *Config) validateDatabases(wrong *setting.Problems) {
 			wrong.Check(false, at+".url", "is also the URL of %s: list each database once", setting.Text(other))
 		}
 		first[d.URL] = label
-		c.checkConnection(wrong, at+".url", d.URL)
-		c.checkConnection(wrong, at+".console_url", one.HTTP.Console.DatabaseURL)
-		if d.ReplicationURL != d.URL {
-			c.checkConnection(wrong, at+".replication_url", d.ReplicationURL)
-		}
+		one.validateConnections(wrong)
 		if c.Replication.Validate() == nil && one.Replication.Enabled {
 			wrong.Check(one.Replication.Validate() == nil, at+".slot", "%s can't name a slot: use up to 63 characters from a to z, 0 to 9 and _", one.Replication.Slot)
 		}

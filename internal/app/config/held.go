@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"reflect"
 	"strings"
-	"sync"
+	"sync/atomic"
 
 	"go.yaml.in/yaml/v3"
 
@@ -20,9 +20,8 @@ type held struct {
 	given Secret
 	file  string
 
-	mu    sync.Mutex
-	check func(string) error
-	now   *Rotating // nil before Open
+	check atomic.Pointer[func(string) error]
+	now   atomic.Pointer[Rotating] // nil before Open
 }
 
 // warner takes a warning about a setting.
@@ -46,13 +45,10 @@ func (o *overlay) secret(s leaf, text, file *yaml.Node) {
 
 // Text implements exporter.SecretSource.
 func (h *held) Text() string {
-	h.mu.Lock()
-	now := h.now
-	h.mu.Unlock()
-	if now == nil {
-		return h.given.Reveal()
+	if now := h.now.Load(); now != nil {
+		return now.Current().Reveal()
 	}
-	return now.Current().Reveal()
+	return h.given.Reveal()
 }
 
 // IsSet implements exporter.SecretSource.
@@ -60,20 +56,16 @@ func (h *held) IsSet() bool { return h.given != "" || h.file != "" }
 
 // Require implements exporter.SecretSource.
 func (h *held) Require(check func(text string) error) error {
-	h.mu.Lock()
-	h.check = check
-	h.mu.Unlock()
+	h.check.Store(&check)
 	return h.accept(Secret(h.Text()))
 }
 
 func (h *held) accept(s Secret) error {
-	h.mu.Lock()
-	check := h.check
-	h.mu.Unlock()
-	if s == "" || check == nil {
+	check := h.check.Load()
+	if s == "" || check == nil || *check == nil {
 		return nil
 	}
-	return check(s.Reveal())
+	return (*check)(s.Reveal())
 }
 
 // heldBy returns the secrets in the section of a lane's type.
@@ -100,9 +92,7 @@ func (c *Config) Open(lane string, changed func(name string, found Secret, err e
 			return err
 		}
 		now.Changed = func(found Secret, err error) { changed(name, found, err) }
-		h.mu.Lock()
-		h.now = now
-		h.mu.Unlock()
+		h.now.Store(now)
 	}
 	return nil
 }
@@ -111,9 +101,7 @@ func (c *Config) Open(lane string, changed func(name string, found Secret, err e
 // It may ask the lane's provider about a new secret.
 func (c *Config) CheckSecretFiles(lane string) error {
 	for _, h := range c.heldBy(lane) {
-		h.mu.Lock()
-		now := h.now
-		h.mu.Unlock()
+		now := h.now.Load()
 		if now == nil {
 			continue
 		}

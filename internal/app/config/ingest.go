@@ -30,10 +30,7 @@ func (c *Config) validateIngest(wrong *setting.Problems) {
 	checkAddress(wrong, at+".listen", i.Listen)
 	wrong.Check(i.Listen == "" || i.Listen != c.HTTP.Listen && i.Listen != c.HTTP.Webhooks, at+".listen", "%s is also http.listen or http.webhooks: use an address of its own", i.Listen)
 	wrong.Check(i.Listen == "" || i.Token != "" || i.TokenFile != "", at+".token", "is missing: usage.ingest.listen needs it, or token_file")
-	if i.Token != "" {
-		err := c.learnTokens(i.Token)
-		wrong.Check(err == nil, at+".token", "%v", err)
-	}
+	checkError(wrong, at+".token", c.learnTokens(i.Token))
 }
 
 // IngestTokens returns the tokens of usage.ingest: token, or the contents of token_file.
@@ -42,19 +39,15 @@ func (c *Config) IngestTokens() (*Rotating, error) {
 	return c.rotating(i.Token, "usage.ingest.token_file", i.TokenFile, c.learnTokens)
 }
 
+// tokenShape matches a token, and perhaps the tenants to which it is limited. Shorter ones could be guessed.
+var tokenShape = regexp.MustCompile(`^[!-~]{32,}( tenants=[^\s,]+(,[^\s,]+)*)?$`)
+
 // learnTokens checks tokens, and keeps each out of logs without the tenants that follow it.
 func (c *Config) learnTokens(s Secret) error {
 	for _, line := range s.Lines() {
 		token, _, _ := strings.Cut(line, " ")
 		c.secrets.Add(token)
 	}
-	return checkTokens(s)
-}
-
-// tokenShape matches a token, and perhaps the tenants to which it is limited. Shorter ones could be guessed.
-var tokenShape = regexp.MustCompile(`^[!-~]{32,}( tenants=[^\s,]+(,[^\s,]+)*)?$`)
-
-func checkTokens(s Secret) error {
 	for i, token := range s.Lines() {
 		if !tokenShape.MatchString(token) {
 			return fmt.Errorf("line %d is not a token: use 32 characters or more of ASCII, without spaces, and after them nothing or tenants=NAME,NAME", i+1)

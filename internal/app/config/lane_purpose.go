@@ -10,17 +10,7 @@ import (
 // CarriesUsage reports whether these settings send usage through a lane: it sends to a billing provider, says that it
 // bills, or gets the windows of a meter. Package purpose also asks the database, for commands that may lack the relays'
 // settings.
-func (c *Config) CarriesUsage(lane string) bool {
-	if l := c.Lanes[lane]; l != nil && l.Bills {
-		return true
-	}
-	for _, meter := range c.Usage.Meters {
-		if meter.Lane == lane {
-			return true
-		}
-	}
-	return c.Bills(lane)
-}
+func (c *Config) CarriesUsage(lane string) bool { return c.Purposes()[lane].CarriesUsage() }
 
 // LanesAssumed reports whether no file, variable or flag has a setting of a lane, so that Lanes only has the default.
 func (c *Config) LanesAssumed() bool {

@@ -2,6 +2,8 @@ package config
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/provider"
@@ -73,6 +75,11 @@ func (c *Config) UsualRoute(lane string) (usual machine.Route, several bool) {
 		return machine.Streamed, several
 	}
 	return machine.SingleCall, several
+}
+
+// anyLane reports whether a lane meets a condition.
+func (c *Config) anyLane(meets func(lane string) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Lanes)), meets)
 }
 
 // takesReports reports whether Stripe's error reports reach a lane by its webhook.

@@ -55,8 +55,7 @@ func readGuarded(name string, most int64) ([]byte, error) {
 
 // reason returns the cause of a file error without the file's name, which the caller may have to redact.
 func reason(err error) error {
-	var path *os.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*os.PathError](err); ok {
 		return path.Err
 	}
 	return err

@@ -2,7 +2,6 @@ package config
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -73,17 +72,12 @@ func (c *Config) Confirms(lane string) bool {
 
 // ReconcileRequired reports whether a setting asks for reconciling. Otherwise it is on only where key and role allow it.
 func (c *Config) ReconcileRequired() bool {
-	required := c.Origin("reconcile.enabled").Kind != ""
-	for name := range c.Lanes {
-		required = required || c.Account(name).pollsReports
-	}
-	return required && c.Reconcile.Enabled
+	polls := c.anyLane(func(lane string) bool { return c.Account(lane).pollsReports })
+	return c.Reconcile.Enabled && (polls || c.Origin("reconcile.enabled").Kind != "")
 }
 
 // ConfirmsAny reports whether the relay confirms the items of any lane.
-func (c *Config) ConfirmsAny() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(c.Lanes)), c.Confirms)
-}
+func (c *Config) ConfirmsAny() bool { return c.anyLane(c.Confirms) }
 
 // warnRetention warns of a lane whose settings ask for a removal that never comes.
 func (c *Config) warnRetention(lane string, warn warner) {

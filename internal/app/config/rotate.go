@@ -68,21 +68,29 @@ func (c *Config) rotating(given Secret, setting, file string, check func(Secret)
 	if given != "" || file == "" {
 		return &Rotating{current: given}, nil
 	}
-	read := func() (Secret, error) {
-		text, err := readGuarded(file, secretSize)
+	return newRotating(func() (Secret, error) {
+		found, err := readSecret(file, check)
 		if err != nil {
-			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), reason(err))
-		}
-		found := Secret(strings.TrimSpace(string(text)))
-		if found == "" {
-			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), errEmpty)
-		}
-		if err := check(found); err != nil {
 			return "", fmt.Errorf("%s %s: %w", setting, shownPath(file), err)
 		}
 		c.secrets.AddVersion(file, string(found))
 		return found, nil
+	})
+}
+
+func readSecret(file string, check func(Secret) error) (Secret, error) {
+	text, err := readGuarded(file, secretSize)
+	if err != nil {
+		return "", reason(err)
 	}
+	found := Secret(strings.TrimSpace(string(text)))
+	if found == "" {
+		return "", errEmpty
+	}
+	return found, check(found)
+}
+
+func newRotating(read func() (Secret, error)) (*Rotating, error) {
 	found, err := read()
 	if err != nil {
 		return nil, err

@@ -41,9 +41,7 @@ func sourceLines(text []byte) []string {
 
 // truncatedSQL returns a problem if YAML has taken a part of a setting's SQL for a comment, and otherwise "".
 func (r *reader) truncatedSQL(l *leaf, n *yaml.Node) string {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
+	n = resolved(n)
 	if !l.holdsSQL() || n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
 		return ""
 	}

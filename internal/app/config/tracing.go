@@ -35,8 +35,7 @@ func (c *Config) validateTracing(wrong *setting.Problems) {
 		wrong.Check(valid, at+".url", "needs http or https, a host and a path, and no password: write it like http://localhost:4318/v1/traces")
 	}
 	wrong.Check(t.Sample >= 0 && t.Sample <= 1, at+".sample", "%v: must be from 0 to 1", t.Sample)
-	err := c.learnHeaders(t.Headers)
-	wrong.Check(err == nil, at+".headers", "%v", err)
+	checkError(wrong, at+".headers", c.learnHeaders(t.Headers))
 }
 
 func (c *Config) warnTracing(warn warner) {

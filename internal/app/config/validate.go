@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/freeusage"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/count"
 )
@@ -26,7 +28,8 @@ func (c *Config) validate() (errs []error) {
 		}
 	}
 	if len(wrong) == 0 {
-		c.validateDatabase(&wrong)
+		wrong.Check(c.Database.PoolSize > 0, "database.pool_size", "%d: must be at least 1", c.Database.PoolSize)
+		c.validateConnections(&wrong)
 		c.validateDatabases(&wrong)
 		c.validateReplication(&wrong)
 		wrong.Add("policy", c.Policy.Validate())
@@ -76,7 +79,7 @@ func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
 	if err := l.Settings.Validate(); errors.As(err, &found) {
 		wrong.Add(at, found)
 	} else {
-		wrong.Check(err == nil, at, "%v", err)
+		checkError(wrong, at, err)
 	}
 	horizon := setting.Path("policy.horizon")
 	if l.Horizon != c.Policy.Horizon {
@@ -98,21 +101,19 @@ func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
 
 // timeout returns how long one call of a lane may take, or 0 if it has no such setting.
 func (c *Config) timeout(lane string) time.Duration {
-	path := "lanes." + lane + "." + c.Lanes[lane].Type + ".timeout"
-	for _, l := range c.settings {
-		if l.path == path {
-			timeout, _ := l.value.Interface().(time.Duration)
-			return timeout
-		}
+	l := c.leaf("lanes." + lane + "." + c.Lanes[lane].Type + ".timeout")
+	if !l.value.IsValid() {
+		return 0
 	}
-	return 0
+	timeout, _ := l.value.Interface().(time.Duration)
+	return timeout
 }
 
 func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Add("usage", count.ValidateMeters(c.Usage.Meters))
 	wrong.Add("usage", c.Usage.Followed().Validate())
 	wrong.Add("usage.comparison", c.Usage.Comparison.Validate())
-	c.validateFree(wrong)
+	checkError(wrong, "usage.unbilled.free", freeusage.Answers(c.Usage.Unbilled.Free).Validate())
 	wrong.Check(c.Usage.CustomersQuery == "" || c.Usage.CustomersFrom == "", "usage.customers_query",
 		"is set besides usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
@@ -145,11 +146,12 @@ func (c *Config) validateHTTP(wrong *setting.Problems) {
 	wrong.Check(h.Webhooks == "" || h.Webhooks != h.Listen, "http.webhooks", "%s is also http.listen: webhooks come from the internet, and need an address of their own", h.Webhooks)
 }
 
-func (c *Config) validateDatabase(wrong *setting.Problems) {
-	d := &c.Database
-	wrong.Check(d.PoolSize > 0, "database.pool_size", "%d: must be at least 1", d.PoolSize)
-	c.checkConnection(wrong, "database.url", d.URL)
-	if d.ReplicationURL != d.URL {
-		c.checkConnection(wrong, "database.replication_url", d.ReplicationURL)
-	}
+func checkAddress(wrong *setting.Problems, path setting.Path, address string) {
+	_, _, err := net.SplitHostPort(address)
+	wrong.Check(address == "" || err == nil, path, "%s is not an address: write host:port, such as 127.0.0.1:9464, or off", address)
+}
+
+// checkError adds an error as the problem of a setting, unless it is nil.
+func checkError(wrong *setting.Problems, path setting.Path, err error) {
+	wrong.Check(err == nil, path, "%v", err)
 }

@@ -34,7 +34,7 @@ func (c *Config) Warnings() []string {
 	if host, _, err := net.SplitHostPort(c.HTTP.Listen); err == nil && !setting.Loopback(host) {
 		warn("http.listen", "other machines can reach %s without a password: only allow this in a network that you trust", c.HTTP.Listen)
 	}
-	if c.HTTP.Webhooks != "" && !c.takesWebhooks() {
+	if c.HTTP.Webhooks != "" && !c.anyLane(c.takesReports) {
 		warn("http.webhooks", "has no effect, because no lane has a stripe.webhook_secret")
 	}
 	for name := range sorted.Map(c.Lanes) {
@@ -171,16 +171,6 @@ func unverified(dsn DSN) []string {
 		}
 	}
 	return out
-}
-
-// takesWebhooks reports whether a lane has a secret with which to verify webhooks.
-func (c *Config) takesWebhooks() bool {
-	for name := range c.Lanes {
-		if c.Account(name).webhooks {
-			return true
-		}
-	}
-	return false
 }
 
 // poolerSign returns the part of the address that looks like a connection pooler's, or "".

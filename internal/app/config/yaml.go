@@ -66,9 +66,7 @@ func (r *reader) pasteHint() string {
 
 // entries returns the entries of n by their keys. It reports keys that aren't known, unless known is nil.
 func (r *reader) entries(n *yaml.Node, path string, known []string) map[string]*yaml.Node {
-	if n != nil && n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
+	n = resolved(n)
 	if n == nil || n.Kind == yaml.ScalarNode && n.Tag == "!!null" {
 		return nil // everything below it may be commented out
 	}
@@ -111,9 +109,7 @@ func shownKey(n *yaml.Node, i int, known []string) string {
 // plain returns a value as it is written, so that in 'type: null' it is the word null. If list is true, a list is allowed too, and
 // becomes words with commas between them.
 func plain(n *yaml.Node, list bool) (string, error) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
+	n = resolved(n)
 	switch {
 	case n.Kind == yaml.ScalarNode && n.Value == "" && n.Tag == "!!null":
 		return "", errors.New("has no value: add one, or remove the line")
@@ -131,9 +127,7 @@ func plain(n *yaml.Node, list bool) (string, error) {
 
 // headerLines returns headers as Name: value, each on a line. The file may have that text, or keys with values.
 func headerLines(n *yaml.Node) (string, error) {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
+	n = resolved(n)
 	switch n.Kind {
 	case yaml.ScalarNode:
 		return plain(n, false)
@@ -153,6 +147,14 @@ func headerLines(n *yaml.Node) (string, error) {
 		lines = append(lines, name.Value+": "+value)
 	}
 	return strings.Join(lines, "\n"), nil
+}
+
+// resolved returns the node for which an alias stands, and any other as it is.
+func resolved(n *yaml.Node) *yaml.Node {
+	if n != nil && n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
 }
 
 func kind(n *yaml.Node) string {
