@@ -168,6 +168,9 @@ func (t *table) column(name string) *column {
 	return first(t.Columns, func(c *column) bool { return c.Name == name || c.SQL == name })
 }
 
+// sqlOf returns the SQL of what a flag gives: a column's name, or SQL already.
+func (t *table) sqlOf(given string) string { return cmp.Or(t.column(given), &column{SQL: given}).SQL }
+
 // noun returns what a table's name says of its rows.
 func (t *table) noun() string { return strings.TrimSuffix(t.words, "_table") }
 

@@ -151,16 +151,13 @@ func (p *Proposal) chooseRoute(ctx context.Context, best route, from []*column, 
 		p.Note("The customer may also be in %s: choose with --customer.", other.flag())
 		return best
 	}
-	routes := []route{best, other}
-	q := Question{About: "customer", Text: "Who pays for a row of " + p.Table + "?"}
-	for _, r := range routes {
+	return p.choose("customer", "Who pays for a row of "+p.Table+"?", []route{best, other}, func(r route) Option {
 		text := "the customer in the row itself"
 		if len(r.path) > 0 {
 			text = "its " + singular(r.key().table.noun())
 		}
-		q.Options = append(q.Options, option(Answers{Tenant: r.start().Name, Customer: r.flag()}, text))
-	}
-	return routes[p.decide(q)]
+		return option(Answers{Tenant: r.start().Name, Customer: r.flag()}, text)
+	})
 }
 
 func (p *Proposal) findTime() error {

@@ -26,9 +26,7 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog) error {
 		p.Where = cmp.Or(p.Where, billable.SQL)
 	}
 	for i, m := range p.Meters {
-		if col := p.table.column(m.Value); col != nil {
-			p.Meters[i].Value = col.SQL
-		}
+		p.Meters[i].Value = p.table.sqlOf(m.Value)
 		if aggregate := p.AggregateOf(m); aggregate != "sum" && p.Until == "" && m.Value == "1" {
 			return action.Inputf("the %s of rows with the value 1 is always 1. %s", aggregate, forLevels)
 		}
@@ -67,27 +65,22 @@ type meterChoice struct {
 
 // chooseMeters takes the first choice, and asks if there are different ones.
 func (p *Proposal) chooseMeters(choices []meterChoice) {
-	q := Question{About: "meters", Text: "What do you bill in " + p.Table + "?"}
-	var offered [][]Meter
+	var offered []meterChoice
 	sameValue := func(a, b Meter) bool { return a.Value == b.Value }
 	for _, choice := range choices {
-		repeated := slices.ContainsFunc(offered, func(m []Meter) bool {
-			return slices.EqualFunc(m, choice.meters, sameValue)
-		})
-		if !repeated && len(offered) < maxMeterOptions {
-			offered = append(offered, choice.meters)
-			answers := Answers{Meters: choice.meters}
-			if p.Until != "" { // so that the flags mean the same without the others
-				answers.At = p.At
-				answers.Until = p.Until
-			}
-			q.Options = append(q.Options, option(answers, choice.text))
+		repeats := func(other meterChoice) bool { return slices.EqualFunc(other.meters, choice.meters, sameValue) }
+		if !slices.ContainsFunc(offered, repeats) && len(offered) < maxMeterOptions {
+			offered = append(offered, choice)
 		}
 	}
-	p.Meters = offered[0]
-	if len(offered) > 1 {
-		p.Meters = offered[p.decide(q)]
-	}
+	p.Meters = p.choose("meters", "What do you bill in "+p.Table+"?", offered, func(choice meterChoice) Option {
+		answers := Answers{Meters: choice.meters}
+		if p.Until != "" { // so that the flags mean the same without the others
+			answers.At = p.At
+			answers.Until = p.Until
+		}
+		return option(answers, choice.text)
+	}).meters
 }
 
 // guessHours finds the meter of rows that run.

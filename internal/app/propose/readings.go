@@ -73,11 +73,10 @@ func (p *Proposal) findReadings(ctx context.Context) {
 	} else if found.key == "" { // with several keys, the highest reading isn't the tenant's peak
 		choices = []Answers{readings, peak, summed}
 	}
-	q := Question{About: "rows", Text: "What is a row of " + p.Table + "?"}
-	for _, choice := range choices {
-		q.Options = append(q.Options, option(choice, describeReading(choice, level)))
-	}
-	if chosen := choices[p.decide(q)]; chosen.Aggregate != "" {
+	chosen := p.choose("rows", "What is a row of "+p.Table+"?", choices, func(choice Answers) Option {
+		return option(choice, describeReading(choice, level))
+	})
+	if chosen.Aggregate != "" {
 		p.setReadings(chosen, level)
 	} else {
 		p.setShape(chosen)
@@ -231,11 +230,7 @@ const tenantsToMeasure = 20
 func (p *Proposal) measureRhythm(ctx context.Context, at, level *column) rhythm {
 	keys := p.keyCandidates()
 	best := rhythm{key: keys[0]}
-	tenant := p.TenantSQL
-	if col := p.table.column(tenant); col != nil {
-		tenant = col.SQL
-	}
-	tenant, err := attach.Qualify(ctx, p.catalog.db, p.TableSQL, tenant)
+	tenant, err := attach.Qualify(ctx, p.catalog.db, p.TableSQL, p.table.sqlOf(p.TenantSQL))
 	if err != nil { // Follow reports it
 		return best
 	}
@@ -250,10 +245,7 @@ func (p *Proposal) measureRhythm(ctx context.Context, at, level *column) rhythm 
 	}
 	var keysSQL []string
 	for _, key := range keys {
-		if col := p.table.column(key); col != nil {
-			key = col.SQL
-		}
-		keysSQL = append(keysSQL, "("+cmp.Or(key, "''")+"\n)::text")
+		keysSQL = append(keysSQL, "("+cmp.Or(p.table.sqlOf(key), "''")+"\n)::text")
 	}
 	q := query{
 		sql:  fmt.Sprintf(rhythmSQL, tenant, at.SQL, levelSQL, strings.Join(keysSQL, ", "), p.TableSQL, filter),

@@ -64,17 +64,11 @@ func (p *Proposal) noteOtherShape(ctx context.Context, c catalog) {
 }
 
 func (p *Proposal) guessShape(ctx context.Context, c catalog) {
-	shapes := c.shapes(ctx, p.table, p.Meters)
-	chosen := 0
-	if len(shapes) > 1 {
-		q := Question{About: "rows", Text: "What is a row of " + p.Table + "?"}
-		for _, shape := range shapes {
-			q.Options = append(q.Options, option(shape, describeShape(shape)))
-		}
-		chosen = p.decide(q)
-	}
-	if shapes[chosen].Rows != "events" { // which is the default
-		p.setShape(shapes[chosen])
+	chosen := p.choose("rows", "What is a row of "+p.Table+"?", c.shapes(ctx, p.table, p.Meters), func(shape Answers) Option {
+		return option(shape, describeShape(shape))
+	})
+	if chosen.Rows != "events" { // which is the default
+		p.setShape(chosen)
 	}
 	if end := p.table.periodEnd(); p.PeriodEnd != "" && end != nil && end.Kind == "date" {
 		p.Note("A period is taken to end at the midnight that begins %s. Otherwise correct --period-end.", p.PeriodEnd)

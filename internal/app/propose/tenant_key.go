@@ -68,15 +68,10 @@ func (p *Proposal) chooseKey(routes []route) route {
 	if len(named) > 0 {
 		routes = named
 	}
-	chosen := routes[0]
-	if len(routes) > 1 {
-		q := Question{About: "tenant", Text: "Several columns have the values of " + p.Tenant + ". Which does it refer to?"}
-		for _, r := range routes {
-			text := "the " + r.key().Name + " of its " + singular(r.key().table.noun())
-			q.Options = append(q.Options, option(Answers{TenantIn: r.key().fullName()}, text))
-		}
-		chosen = routes[p.decide(q)]
-	}
+	question := "Several columns have the values of " + p.Tenant + ". Which does it refer to?"
+	chosen := p.choose("tenant", question, routes, func(r route) Option {
+		return option(Answers{TenantIn: r.key().fullName()}, "the "+r.key().Name+" of its "+singular(r.key().table.noun()))
+	})
 	p.TenantIn = chosen.key().fullName()
 	return chosen
 }
