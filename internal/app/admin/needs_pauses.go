@@ -46,12 +46,12 @@ func (db *Database) readPauses(ctx context.Context, f *Flow, lane func(name stri
 		}
 		l := lane(name)
 		l.PausedBy = &OperatorPause{Pause: *c.Pause, horizon: db.horizonOf(l)}
-		tried, err := monitor.ReadFirstAttempt(ctx, db, l.Lane, monitor.OpenFrom(f.Relays)[l.Lane])
+		open, err := monitor.ReadOpenItems(ctx, db, l.Lane, monitor.OpenFrom(f.Relays)[l.Lane], monitor.Most)
 		if err != nil {
 			return err
 		}
-		if tried != nil {
-			l.PausedBy.HorizonEnds = new(tried.Add(l.PausedBy.horizon))
+		if open.FirstAttempt != nil {
+			l.PausedBy.HorizonEnds = new(open.FirstAttempt.UTC().Add(l.PausedBy.horizon))
 		}
 	}
 	return nil

@@ -182,10 +182,11 @@ func describe(ctx context.Context, db *admin.Database, name string) (_ home.Lane
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	e, err := lanes.NewInspected(ctx, db.Settings, name, db.Logger)
+	lane, err := lanes.NewInspected(ctx, db.Settings, name, db.Logger)
 	if err != nil {
 		return home.Lane{}, nil, err
 	}
+	e := lane.Exporter
 	if asked, ok := e.(exporter.Checked); ok { // some facts, such as when a stream was created, only the destination knows
 		asked.Check(ctx)
 	}

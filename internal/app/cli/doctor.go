@@ -11,11 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/machine"
 )
 
 // doctorCommand returns weir doctor.
@@ -59,17 +56,8 @@ tests whether commits complete. The exit code is 3 if a check fails.`,
 }
 
 func doctorOf(a *kit.App, all shards.Set, d *shards.Database, providers *doctor.Providers) *doctor.Doctor {
-	log := a.Logger(d.Settings)
-	return &doctor.Doctor{
-		Config:     d.Settings,
-		Pool:       d.Pool,
-		Look:       func(db machine.DB) home.Looker { return admin.Looker(d.Settings, log, db) },
-		Health:     a.Database(all, d, log).Findings,
-		Stream:     lanes.Replication(d.Settings, log),
-		Providers:  providers,
-		Afterwards: lanes.Afterwards(d.Settings),
-		Version:    readBuild().Version,
-	}
+	db := admin.Of(all, d, a.Logger(d.Settings))
+	return &doctor.Doctor{Config: d.Settings, Database: db, Providers: providers, Version: readBuild().Version}
 }
 
 // examineWithin limits the checks of each of several databases.

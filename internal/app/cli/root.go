@@ -44,15 +44,9 @@ is lost, and no usage is billed twice.`,
 		kit.Act:     {adoptCommand()},
 	}
 	a.Features = feature.All
-	for _, f := range feature.All() {
-		for place, commands := range f.Commands {
-			places[place] = append(places[place], commands...)
-		}
-	}
-	usage := kit.Group("usage", "Import raw usage, and show how it is counted", places[kit.Usage]...)
-	places[kit.Inspect] = append(places[kit.Inspect], usage)
+	ofFeatures := a.Features.Commands()
 	for _, g := range root.Groups() {
-		for _, c := range places[g.ID] {
+		for _, c := range slices.Concat(places[g.ID], ofFeatures[g.ID]) {
 			mounted := a.Mount(c)
 			mounted.GroupID = g.ID
 			if slices.Contains(dailyCommands, mounted.Name()) {
@@ -68,7 +62,13 @@ is lost, and no usage is billed twice.`,
 }
 
 // exitCodes is the last section of the program's help and of its manual page.
-func exitCodes() string { return "Exit codes:" + kit.ExitHelp() }
+func exitCodes() string {
+	text := "Exit codes:"
+	for code, meaning := range kit.ExitCodes {
+		text += fmt.Sprintf("\n  %d  %s", code, meaning)
+	}
+	return text
+}
 
 // endHelpWithExitCodes puts the exit codes below the commands, which a new reader needs first.
 func endHelpWithExitCodes(root *cobra.Command) {

@@ -1,37 +1,30 @@
 package doctor
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/citus"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/databases"
 	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
-	"github.com/weir-relay/weir/replication"
 )
 
 // Doctor runs the checks and collects their findings.
 type Doctor struct {
-	Config     *config.Config
-	Pool       *connect.Pool                        // like the relay's
-	Look       func(machine.DB) home.Looker         // as the relay does
-	Health     func(context.Context) []problem.Case // what weir knows to be wrong
-	Stream     replication.Config
-	Providers  *Providers // nil: they aren't asked
-	Among      bool       // other databases are examined too: findings have the label, and lack those of Common
-	Turns      *Turns     // shared with their Doctors
-	Afterwards bool       // a setting needs the tables of reconcilers and webhooks
-	Version    string     // of this program
+	Config    *config.Config
+	Database  *admin.Database // with those settings, and a pool like the relay's
+	Providers *Providers      // nil: they aren't asked
+	Among     bool            // other databases are examined too: findings have the label, and lack those of Common
+	Turns     *Turns          // shared with their Doctors
+	Version   string          // of this program
 
 	db       relay.DB // nil if the database can't be reached
 	place    place
@@ -41,7 +34,7 @@ type Doctor struct {
 	levels   []databases.Level
 	migrated bool           // the database has this program's schema
 	ahead    *time.Duration // how far the database's clock is ahead of this machine's; nil if unknown
-	problems []problem.Case // from Health
+	problems []problem.Case // what weir knows to be wrong
 	findings []Finding
 }
 

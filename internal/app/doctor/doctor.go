@@ -6,6 +6,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
@@ -30,7 +31,7 @@ var inSchema = []func(*Doctor, context.Context){
 
 // health adds what weir knows to be wrong, as weir status, weir top and the console show it.
 func (d *Doctor) health(ctx context.Context) {
-	d.problems = d.Health(ctx)
+	d.problems = d.Database.Findings(ctx)
 	for _, p := range d.problems {
 		d.findings = append(d.findings, findingOf(cmp.Or(p.Kind().Check, "lanes"), p))
 	}
@@ -45,9 +46,9 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 	if !d.Among {
 		d.findings = Common(d.Config, nil)
 	}
-	reached := d.Pool
-	if unreachable != nil {
-		reached = nil
+	var reached *connect.Pool
+	if unreachable == nil {
+		reached = d.Database.Pool
 	}
 	upgrade := FindUpgrade(ctx, d.Config, reached)
 	if upgrade != nil {
@@ -63,7 +64,7 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 			d.probe(ctx)
 		}
 	} else if upgrade == nil {
-		d.db = d.Pool
+		d.db = reached
 		d.server(ctx)
 		if d.Config.Label() != "" {
 			d.locate(ctx)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -77,7 +78,7 @@ var (
 // relayNeeds returns what weir run needs with these settings, besides needsUsage.
 func (d *Doctor) relayNeeds() []grant {
 	all := needsAlways
-	if d.Afterwards {
+	if lanes.Afterwards(d.Config) {
 		all = slices.Concat(all, needsAfterwards)
 	}
 	if d.Config.Usage.Ingest.Listen != "" {

@@ -3,13 +3,14 @@ package doctor
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/core/home"
 )
 
 // home checks whether the database is the original or a copy.
 func (d *Doctor) home(ctx context.Context) {
 	const check = "home"
-	found, err := d.Look(d.db).Look(ctx)
+	found, err := admin.Looker(d.Config, d.Database.Logger, d.db).Look(ctx)
 	switch {
 	case d.failed(check, err):
 	case !found.Kind.Goes():

@@ -2,11 +2,11 @@ package doctor
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // leftoverIndexesSQL returns the quoted names of the invalid indexes that REINDEX CONCURRENTLY has left on weir's tables,
@@ -49,10 +49,7 @@ func (d *Doctor) leftoverIndexes(ctx context.Context) {
 			who = "the owner, or for pg_toast a superuser,"
 		}
 	}
-	count := "1 invalid index"
-	if len(indexes) > 1 {
-		count = fmt.Sprintf("%d invalid indexes", len(indexes))
-	}
+	count := units.Agreeing(len(indexes), "invalid index", "invalid indexes")
 	d.add("indexes", Warn, "while no rebuild runs, have "+who+" run, one at a time: "+strings.Join(statements, " "),
 		"a REINDEX CONCURRENTLY that was cut short has left %s. No query uses such an index, but it takes space, and may slow writes", count)
 }

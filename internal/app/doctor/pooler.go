@@ -16,7 +16,7 @@ import (
 
 // pooler says how to keep the plans of statements, if a pooler stands between and the URL makes no choice about them.
 func (d *Doctor) pooler() {
-	if !d.Pool.Pooled() || strings.Contains(d.Config.Database.URL.Reveal(), "default_query_exec_mode") {
+	if !d.Database.Pooled() || strings.Contains(d.Config.Database.URL.Reveal(), "default_query_exec_mode") {
 		return
 	}
 	d.add("pooler", Note,

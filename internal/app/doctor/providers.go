@@ -84,7 +84,7 @@ func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) p
 	check := "lane " + lane
 	asking, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	e, err := lanes.NewInspected(asking, c, lane, log)
+	opened, err := lanes.NewInspected(asking, c, lane, log)
 	if unread, ok := errors.AsType[*config.UnreadableSecretError](err); ok {
 		return provider{lane: lane, unread: unread}
 	}
@@ -92,22 +92,18 @@ func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) p
 		const fix = "correct the lane's settings: weir config show says where each one comes from"
 		return provider{lane: lane, findings: []Finding{finding(check, Fail, fix, "%v", errors.Unwrap(err))}}
 	}
+	e := opened.Exporter
 	var found []Finding
 	if e, ok := e.(exporter.Checked); ok {
 		for _, p := range lanes.Check(asking, e, deliver.Setup.Named("lane")) {
 			found = append(found, findingOf(check, p))
 		}
 	}
-	l := provider{lane: lane, exporter: e, joined: new(atomic.Bool)}
+	l := provider{lane: lane, exporter: e, find: opened.FindCustomer, joined: new(atomic.Bool)}
 	l.takesNothing, l.unreachable = takesNothing(ctx, e, found)
 	if !l.takesNothing && (c.Confirms(lane) || c.Account(lane).Strict) {
 		found = append(found, trySums(ctx, c, lane, log))
 	}
-	find, err := lanes.CustomerFinder(c, lane, e, log)
-	if err != nil {
-		found = append(found, finding("customers", Note, "", "those of lane %s weren't looked up: %v", lane, err))
-	}
-	l.find = find
 	l.findings = found
 	return l
 }

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/server"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/control"
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/machine"
@@ -213,7 +213,7 @@ func (r *rehearsal) settle(ctx context.Context) error {
 			return count1(s.Quarantine(ctx, []machine.Hold{{Ref: ref, Cause: cause}}))
 		}},
 	} {
-		err := aside(ctx, r.tx, func(tx pgx.Tx) error {
+		err := action.Rehearse(ctx, r.tx, func(tx pgx.Tx) error {
 			n, err := way.do(machine.NewStore(tx, r.store.Policy()))
 			if err == nil && n != want {
 				err = errors.New("the row didn't change: a trigger on weir.deliveries undoes the update; drop it")
@@ -232,25 +232,16 @@ func (r *rehearsal) settle(ctx context.Context) error {
 
 func count1[T any](changed []T, err error) (int, error) { return len(changed), err }
 
-var errAside = errors.New("rolled back")
-
-// aside calls do and rolls back its changes.
-func aside(ctx context.Context, tx pgx.Tx, do func(pgx.Tx) error) error {
-	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error { return cmp.Or(do(tx), errAside) })
-	if errors.Is(err, errAside) {
-		return nil
-	}
-	return err
-}
-
 // checkpoint writes checkpoints as a relay does.
 func (r *rehearsal) checkpoint(ctx context.Context, slot string) error {
-	return aside(ctx, r.tx, func(tx pgx.Tx) error { return checkpoint.Rehearse(ctx, tx, slot) }) // which releases the row's lock
+	return action.Rehearse(ctx, r.tx, func(tx pgx.Tx) error { // which releases the row's lock
+		return checkpoint.Rehearse(ctx, tx, slot)
+	})
 }
 
 // join registers a relay with the others.
 func (r *rehearsal) join(ctx context.Context) error {
-	return aside(ctx, r.tx, func(tx pgx.Tx) error { // which releases the lock that relays take for it
+	return action.Rehearse(ctx, r.tx, func(tx pgx.Tx) error { // which releases the lock that relays take for it
 		_, _, err := home.Present(ctx, tx, home.Relay{Owner: "weir doctor", Version: r.version, StartedAt: time.Now(), Lanes: map[string]home.Lane{}})
 		return err
 	})

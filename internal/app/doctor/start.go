@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/relay"
@@ -40,20 +39,13 @@ SELECT to_regclass('weir.deliveries') IS NOT NULL,
 	if err := checkVersion(ctx, db, log); err != nil {
 		return err
 	}
-	d := &Doctor{Config: c, Afterwards: lanes.Afterwards(c), db: db, roles: roles{relay: role}}
-	d.logMissingGrants(ctx, log)
-	return nil
-}
-
-// logMissingGrants names what the relay's role lacks. Without some grants no step fails: the relay is only slower, or
-// doesn't see the lag of an outbox table.
-func (d *Doctor) logMissingGrants(ctx context.Context, log *slog.Logger) {
-	missing, err := d.lacks(ctx, d.relayNeeds())
-	if err != nil || len(missing) == 0 { // the relay's own steps report a database that fails
-		return
+	d := &Doctor{Config: c, db: db, roles: roles{relay: role}}
+	// Without some grants no step fails: the relay is only slower, or doesn't see the lag of an outbox table.
+	if missing, _ := d.lacks(ctx, d.relayNeeds()); len(missing) > 0 { // the relay's own steps report a database that fails
+		log.Warn("the relay's role lacks privileges", "role", role, "lacks", strings.Join(missing, ", "),
+			"hint", "have the schema's owner run weir migrate roles, with the names of your roles")
 	}
-	log.Warn("the relay's role lacks privileges", "role", d.roles.relay, "lacks", strings.Join(missing, ", "),
-		"hint", "have the schema's owner run weir migrate roles, with the names of your roles")
+	return nil
 }
 
 // checkVersion returns an error if the schema lacks what this program needs, and warns if a newer program has changed

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -157,7 +158,7 @@ func (d *Doctor) probe(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
-	source, user, database, err := replication.Probe(ctx, d.Stream)
+	source, user, database, err := replication.Probe(ctx, lanes.Replication(d.Config, d.Database.Logger))
 	if err != nil {
 		d.add(check, Fail, probeFix(err), "can't connect for replication: %s", pgerr.Text(err))
 		return
@@ -180,7 +181,7 @@ func (d *Doctor) tryStream(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, streamPatience)
 	defer cancel()
-	tried, err := replication.Rehearse(ctx, d.Stream)
+	tried, err := replication.Rehearse(ctx, lanes.Replication(d.Config, d.Database.Logger))
 	switch {
 	case err != nil:
 		d.add(check, Fail, probeFix(err), "the log can't be read: %s", pgerr.Text(err))

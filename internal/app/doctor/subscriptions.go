@@ -57,11 +57,7 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 // timeFilter warns of a subscription whose filter depends on the time.
 func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
 	clock, err := subscription.TimeFilter(ctx, d.db, name)
-	if err != nil {
-		d.failed(check, err)
-		return
-	}
-	if clock != "" {
+	if !d.failed(check, err) && clock != "" {
 		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/relay/own-outbox.md shows",
 			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment stops the others, or is skipped for good", name, clock)
 	}

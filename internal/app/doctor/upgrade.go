@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -93,16 +94,10 @@ func (u *Upgrade) Error() string {
 
 // OnlyUpgrades drops all other findings if a database needs an upgrade, except that a database can't be reached.
 func OnlyUpgrades(all []Finding) []Finding {
-	var kept []Finding
-	needed := false
-	for _, f := range all {
-		needed = needed || f.Check == upgradeCheck
-		if f.Check == upgradeCheck || f.Check == "database" && f.Level == Fail {
-			kept = append(kept, f)
-		}
-	}
-	if !needed {
+	if !slices.ContainsFunc(all, func(f Finding) bool { return f.Check == upgradeCheck }) {
 		return all
 	}
-	return kept
+	return slices.DeleteFunc(all, func(f Finding) bool {
+		return f.Check != upgradeCheck && (f.Check != "database" || f.Level != Fail)
+	})
 }

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -100,13 +101,8 @@ func (in installation) written(path string) string {
 }
 
 // keysThat returns the keys of the entries that meet a condition, in their order.
-func keysThat[V any](all map[string]V, meets func(string, V) bool) (found []string) {
-	for name, entry := range sorted.Map(all) {
-		if meets(name, entry) {
-			found = append(found, name)
-		}
-	}
-	return found
+func keysThat[V any](all map[string]V, meets func(string, V) bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool { return !meets(name, all[name]) })
 }
 
 // keysFound is keysThat for a condition that asks the database.

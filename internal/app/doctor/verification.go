@@ -3,12 +3,14 @@ package doctor
 import (
 	"context"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/app/lanes"
 )
 
 // verifyingRole warns of a role that keeps the default from taking effect. If a setting needs the same privileges, the
 // check of privileges fails instead.
 func (d *Doctor) verifyingRole(ctx context.Context) {
-	if d.Afterwards || !d.Config.ConfirmsAny() {
+	if lanes.Afterwards(d.Config) || !d.Config.ConfirmsAny() {
 		return
 	}
 	if missing, err := d.lacks(ctx, needsAfterwards); err == nil && len(missing) > 0 { // the check of privileges reports an error

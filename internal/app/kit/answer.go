@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -18,7 +19,8 @@ import (
 
 // Answering returns a new command that gives an answer, with its arguments as flags. It is nil if no feature has it.
 func (all Features) Answering(answer *problem.Answer, args problem.Args) *Command {
-	c := all.find(answer.Action())
+	top := Group("", "", slices.Concat(slices.Collect(maps.Values(all.Commands()))...)...)
+	c := top.below(strings.Fields(answer.Action()))
 	if answer.Apply != nil {
 		c = applying(answer, args)
 	}
@@ -29,20 +31,7 @@ func (all Features) Answering(answer *problem.Answer, args problem.Args) *Comman
 	return c
 }
 
-// find returns the command with a name such as "invoices carry", or nil.
-func (all Features) find(name string) *Command {
-	top := &Command{}
-	for _, f := range all() {
-		for place, commands := range f.Commands {
-			if place == Usage {
-				commands = []*Command{Group(Usage, "", commands...)}
-			}
-			top.Commands = append(top.Commands, commands...)
-		}
-	}
-	return top.below(strings.Fields(name))
-}
-
+// below returns the command with a name such as "invoices carry", or nil.
 func (c *Command) below(words []string) *Command {
 	if len(words) == 0 {
 		return c
@@ -149,19 +138,4 @@ func Perform(
 	}
 	a.transcript.Outcome = a.Action.Outcome
 	return a.transcript, err
-}
-
-// table adds a table.
-func (t *Transcript) table(header []any, rows [][]any) {
-	cells := func(values []any) (all []string) {
-		for _, value := range values {
-			all = append(all, cell(value))
-		}
-		return all
-	}
-	part := Part{Header: cells(header)}
-	for _, row := range rows {
-		part.Rows = append(part.Rows, cells(row))
-	}
-	t.Parts = append(t.Parts, part)
 }

@@ -221,12 +221,6 @@ func Reach(ctx context.Context, url config.DSN, pool *connect.Pool) error {
 	return nil
 }
 
-// Database returns one of all databases, with the checks of the features.
-func (a *App) Database(all shards.Set, d *shards.Database, log *slog.Logger) *admin.Database {
-	db := admin.Of(all, d, log)
-	return db
-}
-
 // OpenFile opens a file, or standard input if its name is -.
 func (a *App) OpenFile(name string) (io.ReadCloser, error) {
 	if name == "-" {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 )
@@ -160,7 +161,7 @@ func (a *App) Connect(ctx context.Context, on Scope) error {
 	}
 	label := a.Settings.Label()
 	d := cmp.Or(all.Get(label), all[0])
-	a.DB = a.Database(all, d, a.Logger(a.Settings))
+	a.DB = admin.Of(all, d, a.Logger(a.Settings))
 	a.Action.Database = label
 	if !whole {
 		err = Reach(ctx, url, d.Pool)

@@ -61,7 +61,7 @@ func (j Each[T]) Run(ctx context.Context, a *App) error {
 	a.Visit(ctx, all, j.Patience, func(ctx context.Context, i int, err error) {
 		o := Outcome[T]{Database: all[i].Label, Settings: all[i].Settings}
 		if err == nil {
-			o.Result, err = j.Do(ctx, a.Database(all, all[i], a.Logger(a.Settings).With("database", o.Database)))
+			o.Result, err = j.Do(ctx, admin.Of(all, all[i], a.Logger(a.Settings).With("database", o.Database)))
 		}
 		if err == nil {
 			o.JSON, err = a.marshal(o.Settings, o.Result)

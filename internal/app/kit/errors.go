@@ -64,8 +64,8 @@ func (a *App) complain(called *cobra.Command, err error) {
 
 // unknownFlag returns the name behind -- that err says no flag has, or "" for another error.
 func unknownFlag(err error) string {
-	var unknown *pflag.NotExistError
-	if !errors.As(err, &unknown) || unknown.GetSpecifiedShortnames() != "" {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok || unknown.GetSpecifiedShortnames() != "" {
 		return ""
 	}
 	return unknown.GetSpecifiedName()
@@ -100,20 +100,10 @@ var ExitCodes = [...]string{
 	ExitFindings: "finished with findings: invalid lines, items left out, failed checks, unsaved outcomes",
 }
 
-// ExitHelp lists the exit codes.
-func ExitHelp() (text string) {
-	for code, meaning := range ExitCodes {
-		text += fmt.Sprintf("\n  %d  %s", code, meaning)
-	}
-	return text
-}
-
 // Misused reports whether err is a mistake on the command line or in a lane's settings.
 func Misused(err error) bool {
-	var input action.InputError
-	var name *inspect.NameError
-	var lane *lanes.SettingsError
-	return errors.As(err, &input) || errors.As(err, &name) || errors.As(err, &lane)
+	return errors.As(err, new(action.InputError)) || errors.As(err, new(*inspect.NameError)) ||
+		errors.As(err, new(*lanes.SettingsError))
 }
 
 // errFindings ends a command that has done its work and has already printed what it found.
@@ -166,12 +156,10 @@ func (a *App) withoutArguments(root *cobra.Command, text string) string {
 }
 
 func (a *App) exitCode(err error) int {
-	var setting *config.Error
-	var unsettled *relay.UnsettledError
 	switch {
-	case !a.began, Misused(err), errors.As(err, &setting):
+	case !a.began, Misused(err), errors.As(err, new(*config.Error)):
 		return ExitUsage
-	case errors.Is(err, errFindings), errors.As(err, &unsettled):
+	case errors.Is(err, errFindings), errors.As(err, new(*relay.UnsettledError)):
 		return ExitFindings
 	}
 	return ExitFailed

@@ -24,6 +24,19 @@ type Feature struct {
 // Features returns all features. Commands hold the values of their flags, so each call makes new ones.
 type Features func() []Feature
 
+// Commands returns those of all features, with the group weir usage among those that inspect.
+func (all Features) Commands() Commands {
+	places := Commands{}
+	for _, f := range all() {
+		for place, commands := range f.Commands {
+			places[place] = append(places[place], commands...)
+		}
+	}
+	places[Inspect] = append(places[Inspect], Group(Usage, "Import raw usage, and show how it is counted", places[Usage]...))
+	delete(places, Usage)
+	return places
+}
+
 // Commands holds commands by their place in weir help.
 type Commands map[string][]*Command
 

@@ -3,6 +3,7 @@ package kit
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"io"
 
 	"github.com/weir-relay/weir/internal/app/config"
@@ -50,21 +51,11 @@ const maxIndented = 16
 
 // Deep reports whether JSON has more than maxIndented levels.
 func Deep(p []byte) bool {
-	level := 0
-	tokens := json.NewDecoder(bytes.NewReader(p))
-	tokens.UseNumber()
-	for {
-		token, err := tokens.Token()
-		if err != nil {
+	tokens := jsontext.NewDecoder(bytes.NewReader(p), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for tokens.StackDepth() <= maxIndented {
+		if _, err := tokens.ReadToken(); err != nil {
 			return false
 		}
-		switch token {
-		case json.Delim('{'), json.Delim('['):
-			if level++; level > maxIndented {
-				return true
-			}
-		case json.Delim('}'), json.Delim(']'):
-			level--
-		}
 	}
+	return true
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -67,19 +66,23 @@ func (t *Table) Row(values ...any) { t.Rows = append(t.Rows, values) }
 
 // Print prints the table, even if it has no rows.
 func (t *Table) Print() {
-	if t.w.transcript != nil {
-		t.w.transcript.table(t.header, t.Rows)
-	}
 	var text bytes.Buffer
 	columns := tabwriter.NewWriter(&text, 0, 8, 2, ' ', 0)
-	for _, row := range slices.Insert(slices.Clip(t.Rows), 0, t.header) {
-		var line string
+	line := func(row []any) (cells []string) {
 		for _, value := range row {
-			line += cell(value) + "\t"
+			cells = append(cells, cell(value))
 		}
 		if row != nil {
-			fmt.Fprintln(columns, strings.TrimRight(line, "\t"))
+			fmt.Fprintln(columns, strings.TrimRight(strings.Join(cells, "\t"), "\t"))
 		}
+		return cells
+	}
+	part := Part{Header: line(t.header)}
+	for _, row := range t.Rows {
+		part.Rows = append(part.Rows, line(row))
+	}
+	if t.w.transcript != nil {
+		t.w.transcript.Parts = append(t.w.transcript.Parts, part)
 	}
 	columns.Flush() //nolint:errcheck // it writes to memory
 	fmt.Fprint(t.w, &text)

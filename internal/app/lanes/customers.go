@@ -2,14 +2,9 @@ package lanes
 
 import (
 	"context"
-	"log/slog"
 
-	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 )
 
@@ -26,31 +21,10 @@ const (
 // FindCustomer looks a customer up at a billing provider.
 type FindCustomer func(ctx context.Context, id string) (Presence, error)
 
-// CustomerFinder returns the FindCustomer of a lane whose exporter is e, or nil if the lane doesn't bill.
-func CustomerFinder(c *config.Config, lane string, e exporter.Exporter, log *slog.Logger) (FindCustomer, error) {
-	switch e := e.(type) {
-	case *metronome.Exporter:
-		return findAtMetronome(e), nil
-	case *stripe.Exporter:
-		return findAtStripe(e), nil
-	case *stripe.Stream:
-		single, err := Stripe(c, lane, log, func(*stripe.Config) {})
-		if err != nil {
-			return nil, err
-		}
-		return findAtStripe(single), nil
-	}
-	return nil, nil
-}
-
 func findAtStripe(e *stripe.Exporter) FindCustomer {
 	return func(ctx context.Context, id string) (Presence, error) {
 		if payload.IsAccount(id) { // Stripe may bill an Account that it doesn't return as a customer
-			has, err := connection.Of(e).Account.HasCustomer(ctx, id)
-			if err != nil || has {
-				return Present, err
-			}
-			return Absent, nil
+			return presenceOf(connection.Of(e).Account.HasCustomer(ctx, id))
 		}
 		never, err := connection.Of(e).Records.NeverHad(ctx, id)
 		if never {
@@ -60,12 +34,10 @@ func findAtStripe(e *stripe.Exporter) FindCustomer {
 	}
 }
 
-func findAtMetronome(e *metronome.Exporter) FindCustomer {
-	return func(ctx context.Context, id string) (Presence, error) {
-		has, err := environment.Of(e).Records().HasCustomer(ctx, id)
-		if err != nil || has {
-			return Present, err
-		}
-		return Absent, nil // its events count once a customer gets that alias
+// presenceOf is for a provider that may still bill the usage of a customer whom it lacks.
+func presenceOf(has bool, err error) (Presence, error) {
+	if err != nil || has {
+		return Present, err
 	}
+	return Absent, nil
 }

@@ -22,16 +22,17 @@ func New(settings *config.Config, name string, log *slog.Logger) (exporter.Expor
 }
 
 // NewInspected is New, followed by the inspection with which a relay starts a lane that bills. Only then does the
-// exporter's Place have the account of its key.
-func NewInspected(ctx context.Context, settings *config.Config, name string, log *slog.Logger) (exporter.Exporter, error) {
+// exporter's Place have the account of its key. For any other lane, only the result's Exporter is set.
+func NewInspected(ctx context.Context, settings *config.Config, name string, log *slog.Logger) (Billing, error) {
 	if !settings.Bills(name) {
-		return New(settings, name, log)
+		e, err := New(settings, name, log)
+		return Billing{Exporter: e}, err
 	}
 	b, err := OpenBilling(settings, name, log, Running{})
 	if err == nil && b.Inspect != nil {
 		_, _ = b.Inspect(ctx) // the exporter's Check reports the same
 	}
-	return b.Exporter, err
+	return b, err
 }
 
 // severities are those of an exporter's findings.

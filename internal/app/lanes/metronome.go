@@ -32,6 +32,9 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 		Exporter: e,
 		Records:  env.Records(),
 		On:       func(_ machine.DB, holds *periods.Holds) exporter.Exporter { return e.Holding(holds.Of(lane)) },
+		FindCustomer: func(ctx context.Context, id string) (Presence, error) {
+			return presenceOf(env.Records().HasCustomer(ctx, id)) // events count once a customer gets their alias
+		},
 		Misfits: func(ctx context.Context) (found []string, _ error) {
 			issues, err := env.Inspect(ctx)
 			for _, issue := range issues {

@@ -3,11 +3,9 @@ package lanes
 import (
 	"context"
 	"log/slog"
-	"net/http"
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/problem"
@@ -36,7 +34,8 @@ type Billing struct {
 	// On returns the Exporter for the items of one database, which has these holds.
 	On func(machine.DB, *periods.Holds) exporter.Exporter
 	// Lookup returns one for the items of a database. It is nil unless the provider has Lookups.
-	Lookup func(machine.DB) Lookup
+	Lookup       func(machine.DB) Lookup
+	FindCustomer FindCustomer
 	// Misfits returns why the provider would bill the lane's meters of raw usage wrongly.
 	Misfits func(context.Context) ([]string, error)
 
@@ -66,17 +65,6 @@ type Running struct {
 	Sparing int // routine inspections are so many times rarer
 	// Mismatches returns the function that counts a lane's responses from the wrong mode. It may be nil.
 	Mismatches func(lane string) func()
-}
-
-// Webhooks returns the handler of the lanes' webhooks, and how many lanes take any.
-func Webhooks(all shards.Set, lanes []Billing, log *slog.Logger) (http.Handler, int) {
-	var hearing []reports.Lane
-	for _, b := range lanes {
-		if b.Webhook != nil {
-			hearing = append(hearing, *b.Webhook)
-		}
-	}
-	return reports.HandlerOf(Databases(all), hearing, log), len(hearing)
 }
 
 // Reconciling returns the settings of a lane's reconciler. One that compares sums also needs Databases.

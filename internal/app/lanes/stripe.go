@@ -45,6 +45,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		Lookup: func(db machine.DB) Lookup {
 			return &stripeLookup{Exporter: e, windows: &count.Aggregates{DB: db}, customers: map[string]bool{}}
 		},
+		FindCustomer: findAtStripe(e),
 		Misfits: func(ctx context.Context) (found []string, _ error) {
 			meters, err := StripeMeters(ctx, c, log, false)
 			for _, m := range meters {

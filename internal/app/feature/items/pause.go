@@ -164,7 +164,7 @@ func (s *laneSwitch) readAll(ctx context.Context, a *kit.App) {
 	all := a.DB.All
 	s.Databases = make([]*laneState, len(all))
 	a.Visit(ctx, all, time.Minute, func(ctx context.Context, i int, unreachable error) {
-		l := &laneState{Database: all[i].Label, db: a.Database(all, all[i], a.Log()), err: unreachable}
+		l := &laneState{Database: all[i].Label, db: admin.Of(all, all[i], a.Log()), err: unreachable}
 		if l.err == nil {
 			l.err = l.read(ctx, s.Lane)
 		}

@@ -83,12 +83,7 @@ func showRowsWithoutCustomer(w kit.Text, p *propose.Proposal) {
 	}
 }
 
-func rowCount(n int64) string {
-	if n == 1 {
-		return "1 row"
-	}
-	return units.Thousands(fmt.Sprint(n)) + " rows"
-}
+func rowCount(n int64) string { return units.Plural(n, "row") }
 
 // billsNobody reports whether a proposal would change the settings, although its trial refuses it. A conversion only
 // goes on with what is billed today.

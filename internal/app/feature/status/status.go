@@ -105,7 +105,7 @@ func printStatus(w kit.Text, s *admin.Status) {
 		w.Say("\nFrom the relay's last checkpoint, %s ago.", ago(s.CountedAt))
 	}
 	if s.Attention > 0 {
-		w.Say("\n%s for a person: weir list --attention", waiting(s.Attention))
+		w.Say("\n%s for a person: weir list --attention", units.Agreeing(s.Attention, "item waits", "items wait"))
 	}
 	for exporter, open := range sorted.Map(s.Reconcile) {
 		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to resolve: weir reconcile list",
@@ -133,13 +133,6 @@ func lagCell(found string, unknown bool) string {
 		return "unknown"
 	}
 	return "at least " + found
-}
-
-func waiting(n int64) string {
-	if n == 1 {
-		return "1 item waits"
-	}
-	return units.Plural(n, "item") + " wait"
 }
 
 // PrintRelay prints what the relay on http.listen reports. r may be nil.
