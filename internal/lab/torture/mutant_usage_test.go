@@ -63,7 +63,7 @@ var usageMutants = []mutant{
 	},
 	{
 		name:    "a lag without raw usage",
-		edits:   []edit{{"internal/app/daemon/usage_lag.go", "range u.lanes {", "range u.lanes[:0] {"}},
+		edits:   []edit{{"internal/app/daemon/source_lag.go", "range lanes {", "range lanes[:0] {"}},
 		strikes: []string{usageGathers},
 		seeds:   1,
 		notice:  []string{"reported a lag of"},
