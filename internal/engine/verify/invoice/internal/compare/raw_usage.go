@@ -159,6 +159,9 @@ func (c *comparison) addLevels(ctx context.Context) error {
 // caused it. The flag says that the line begins at that change. A window that is due may still take its surplus back.
 // The windows of a tenant who has moved count in the new database. The last condition saves the search if
 // windows_series_idx is empty.
+//
+// If weir learnt of the change late, a window has usage of both sides, and its correction is dated after the change.
+// Its maximum is then the most that the old price can be owed, so only a surplus is certain, and no shortfall.
 const surplusSQL = linesSQL + `
 SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens, sent.surplus
   FROM (SELECT * FROM bounds WHERE kind = 'price' OFFSET 0) b, weir.period(b.tenant_key, b.meter, b.at) p,
@@ -166,11 +169,12 @@ SELECT b.tenant_key, s.address, s.mapping_version, b.at, b.n, '', b.at, b.opens,
                        array_agg(w) AS windows
                   FROM weir.windows w, weir.address(w) a
                  WHERE (w.tenant_key, w.meter) = (b.tenant_key, b.meter) AND w.aggregate = 'max'
-                   AND coalesce(w.first_at, w.from_at) >= p.begins AND w.last_at < b.at
+                   AND coalesce(w.first_at, w.from_at) >= p.begins AND least(w.first_at, w.last_at) < b.at
                  GROUP BY w.dimensions, a.address
                 HAVING bool_or(w.lowered) AND bool_and(w.next_at IS NULL)) s,
        LATERAL (SELECT greatest(s.excess - coalesce(sum(i.value) FILTER (WHERE i.at >= b.at), 0),
-                                coalesce(sum(i.value) FILTER (WHERE i.at < b.at AND i.made > b.at AND i.value < 0), 0)) AS surplus
+                                coalesce(sum(i.value) FILTER (WHERE i.at < b.at AND i.made > b.at AND i.value < 0
+                                                                AND (s.windows[k]).last_at < b.at), 0)) AS surplus
                   FROM generate_subscripts(s.windows, 1) k, weir.window_items(s.windows[k]) i) sent
  WHERE sent.surplus <> 0 AND s.address ->> 'lane' = $1 AND s.address ->> 'mode' = $2
    AND NOT b.moved
