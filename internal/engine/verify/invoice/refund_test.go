@@ -61,3 +61,33 @@ func TestRefundInMoney(t *testing.T) {
 		})
 	}
 }
+
+// Usage may come until a line closes, so a credit on an empty line calls nobody. What its invoice hasn't taken is a refund.
+func TestCreditOnAnEmptyLine(t *testing.T) {
+	for later, tt := range map[string]struct {
+		cents  int64
+		refund string
+	}{
+		"400": {cents: 1500 + 100},
+		"100": {cents: 1500, refund: "200 cents (USD)"},
+	} {
+		t.Run(later, func(t *testing.T) {
+			r := newKept(t)
+			r.subscribe("tokens", oneCent, "")
+			r.use("1500", hour)
+			r.late("-300")
+			r.settle(fullKey)
+			r.carried("-300")
+			r.hasBooks(books{})
+
+			r.send(later, today, present)
+			r.pays(tt.cents)
+			r.settle(fullKey)
+			if tt.refund == "" {
+				r.unsettled()
+			} else if got := r.unsettled("-200 swallowed")[0].Refund.String(); got != tt.refund {
+				t.Errorf("the refund is %s", got)
+			}
+		})
+	}
+}
