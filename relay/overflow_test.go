@@ -412,6 +412,6 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 // waitForSums has the first lane trust its provider's sums after grace.
 func waitForSums(c *Config, grace time.Duration) {
 	lane := c.Lanes[0]
-	sums := reconcile.Config{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
+	sums := reconcile.Source{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
 	c.ties().Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
 }

@@ -100,7 +100,7 @@ func New(cfg Config) (*Exporter, error) {
 	})
 	records := evidence.New(e.api, e.account, e.read)
 	e.heldConnection = connection.Hold(&connection.Connection{Account: e.account, Records: records, Reader: &e.reader})
-	e.heldSums = sums.Hold(reconcile.Config{Records: records})
+	e.heldSums = sums.Hold(reconcile.Source{Records: records})
 	e.stream = newStream(e)
 	e.vouching = newVouching(cfg.Mapping.Features)
 	e.rotation = &rotation{exporter: e, client: calls}

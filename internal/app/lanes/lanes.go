@@ -71,7 +71,7 @@ func OldItems(c *config.Config, sender exporter.Exporter, db machine.DB, all sha
 	if !ok {
 		return nil
 	}
-	r := c.Reconcile.Config
+	r := reconcile.Source(c.Reconcile.Config)
 	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), store.Kind, periodEnds(db)
 	r.Records = connection.Of(atStripe).Records
 	return r

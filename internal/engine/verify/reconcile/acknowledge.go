@@ -3,8 +3,6 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,36 +20,6 @@ import (
 
 // These are a person's decisions about a drift, once its cause is known.
 
-// Fingerprint identifies the decision and the state of the bucket that a person saw. It differs if anything has changed
-// since.
-func (f *Comparison) Fingerprint(decision string) string {
-	h := sha256.New()
-	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.bucket.Confirmed.Events, f.bucket.Confirmed.Sum)
-	claims := map[string][]machine.Ref{} // they were read in the order of the server's plan, which may change
-	byID := func(a, b compare.Share) int { return cmp.Compare(a.ID, b.ID) }
-	for _, s := range slices.SortedFunc(slices.Values(f.bucket.Shares), byID) {
-		claims[s.In.Label] = append(claims[s.In.Label], s.Ref)
-	}
-	fmt.Fprintln(h, claims)
-	for _, d := range f.Doubts {
-		fmt.Fprintln(h, d.ID, d.Token, d.State)
-	}
-	return hex.EncodeToString(h.Sum(nil)[:6])
-}
-
-// Acknowledgeable returns why the provider's surplus in the bucket can't be acknowledged, or nil if it can.
-func (f *Comparison) Acknowledgeable() error {
-	if f.Status != Differs || f.Side() != "provider" {
-		return fmt.Errorf("acknowledge: the provider's sum is not above weir's: use --missing for items that it lacks")
-	}
-	// Otherwise an uncertain item's usage would count as explained: the sum would prove that the item never arrived,
-	// and weir would send it again.
-	if n := len(f.Doubts); n > 0 {
-		return fmt.Errorf("acknowledge: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
-	}
-	return nil
-}
-
 // Acknowledge accepts the provider's surplus in a bucket as explained: somebody else's usage, or usage that was counted
 // twice and has been corrected. It adds the surplus to the bucket, so that the next comparison can agree. It returns
 // the number of the acknowledgement, for Undo.
@@ -62,8 +30,8 @@ func (r *Reconciler) Acknowledge(ctx context.Context, f *Comparison, by machine.
 	if err := f.Acknowledgeable(); err != nil {
 		return 0, err
 	}
-	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
-		id, err = compare.Acknowledge(ctx, r.lane.Own(), tx, f.unpack(), f.Found.Sub(f.Expected), by, nil)
+	err = pgx.BeginFunc(ctx, r.lane.Config.DB, func(tx pgx.Tx) error {
+		id, err = compare.Acknowledge(ctx, r.lane.Own(), tx, f, f.Found.Sub(f.Expected), by, nil)
 		return err
 	})
 	return id, fetch.Wrap("acknowledge", err)
@@ -156,21 +124,21 @@ func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (deci
 }
 
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
-	if !f.Lacks() && !f.mayLackCredits() || f.Formula == ledger.Last {
+	if !f.Lacks() && !mayLackCredits(f) || f.Formula == ledger.Last {
 		return m, fmt.Errorf("missing: the hour's status is %s, by formula %s: items can be missing only if the sums differ, "+
 			"or weir's count is higher", f.Status, f.Formula)
 	}
 	// Without the credits, the sum would prove that these items never arrived, and weir would send them again.
-	if n := len(f.Doubts); n > 0 && f.mayLackCredits() {
+	if n := len(f.Doubts); n > 0 && mayLackCredits(f) {
 		return m, fmt.Errorf("missing: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
 	}
 	total := decimal.Zero
-	m.to = machine.Destination{Exporter: r.config.Exporter, Mode: f.Mode}
+	m.to = machine.Destination{Exporter: r.lane.Config.Exporter, Mode: f.Mode}
 	m.cause = machine.Cause{Code: "missing_at_provider", Detail: fmt.Sprintf("the provider has %s where weir sent %s", f.Found, f.Expected)}
-	if f.refused {
+	if f.Refused {
 		m.cause.Detail = fmt.Sprintf("the provider gives no sum where weir sent %s", f.Expected)
 	}
-	own := f.bucket.IDs(r.config.Label)
+	own := f.Bucket.IDs(r.lane.Config.Label)
 	var foreign error
 	err = r.lane.Own().Part().Each(ctx, ledger.ByID(ids), func(e *ledger.Entry) {
 		if foreign == nil && (e.Kind != ledger.Used || !slices.Contains(own, e.ID)) {
@@ -189,7 +157,7 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 	if !proof.Same(f.Expected.Sub(total), f.Found) {
 		m.rest = f.Expected.Sub(f.Found).Sub(total)
 	}
-	if !f.restIsElsewhere(m.rest, r.config.Label) {
+	if !restIsElsewhere(f, m.rest, r.lane.Config.Label) {
 		return m, fmt.Errorf("missing: the items make %s, but %s is missing: name items that make exactly that",
 			total, f.Expected.Sub(f.Found))
 	}
@@ -197,7 +165,7 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 }
 
 // mayLackCredits reports whether the provider has more, as it does if it has dropped items with negative values.
-func (f *Comparison) mayLackCredits() bool {
+func mayLackCredits(f *Comparison) bool {
 	return f.Status == Differs && f.Formula == ledger.Sum && f.Side() == "provider"
 }
 
@@ -222,7 +190,7 @@ func (r *Reconciler) RejectMissing(ctx context.Context, f *Comparison, ids []int
 	if err != nil {
 		return err
 	}
-	err = pgx.BeginFunc(ctx, r.config.DB, func(tx pgx.Tx) error {
+	err = pgx.BeginFunc(ctx, r.lane.Config.DB, func(tx pgx.Tx) error {
 		rejected, err := machine.NewStore(tx, machine.DefaultPolicy()).Report(ctx, m.to, m.refusals)
 		if err != nil {
 			return err
@@ -245,10 +213,10 @@ SELECT $2, 'reconcile', id, 'accepted', 'rejected', $3 FROM unnest($1::bigint[])
 }
 
 // restIsElsewhere reports whether accepted items of the other databases can make up a rest of the hour's difference.
-func (f *Comparison) restIsElsewhere(rest decimal.Decimal, label string) bool {
+func restIsElsewhere(f *Comparison, rest decimal.Decimal, label string) bool {
 	sign := f.Expected.Cmp(f.Found)
 	most := decimal.Zero
-	for _, s := range f.bucket.Shares {
+	for _, s := range f.Bucket.Shares {
 		if w := proof.Weight(s.Value, f.Formula); s.In.Label != label && !s.Back && !s.Repeats && w.Sign() == sign {
 			most = most.Add(w)
 		}

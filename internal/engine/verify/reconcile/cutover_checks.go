@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 )
 
 // overdueFor is how long weir warns of usage that has arrived too late for another reporter.
@@ -28,7 +29,7 @@ func (in Inspector) checkCutovers(ctx context.Context, cases *problem.Found) err
 	if schedules = slices.DeleteFunc(schedules, func(s cutover.Schedule) bool { return len(s.Cutovers) == 0 }); err != nil {
 		return err
 	}
-	watches, err := ReadWatches(ctx, in.DB)
+	watches, err := reporters.ReadWatches(ctx, in.DB)
 	for _, w := range watches {
 		checkWatch(cases, w)
 	}
@@ -63,7 +64,7 @@ func (in Inspector) checkCutovers(ctx context.Context, cases *problem.Found) err
 	return err
 }
 
-func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watches []Watch) {
+func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watches []reporters.Watch) {
 	if shadow, is := s.Shadow(now); is {
 		cases.Add(cutover.InShadow, "weir usage cutover shows who bills what", "%v", shadow)
 	}
@@ -73,7 +74,7 @@ func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watc
 		if c.Route != nil {
 			lane = c.Route.Lane
 		}
-		if (c.Route == nil || now.Sub(c.At) < overdueFor) && !slices.ContainsFunc(watches, func(w Watch) bool { return w.Lane == lane }) {
+		if (c.Route == nil || now.Sub(c.At) < overdueFor) && !slices.ContainsFunc(watches, func(w reporters.Watch) bool { return w.Lane == lane }) {
 			unwatched = max(unwatched, lane)
 		}
 	}
@@ -83,7 +84,7 @@ func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watc
 	}
 }
 
-func checkWatch(cases *problem.Found, w Watch) {
+func checkWatch(cases *problem.Found, w reporters.Watch) {
 	if k := w.Example; k != nil {
 		found := cases.Add(cutover.TwoReporters, "stop that job; weir usage compare lists the hours. Take its usage back at the provider, or accept it with weir reconcile --acknowledge",
 			"another job still reports to lane %s after the cutover, so customers pay twice: in %s so far, such as %s on %s at %s",

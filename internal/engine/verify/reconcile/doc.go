@@ -12,9 +12,9 @@
 //
 // # Where things are
 //
-// This package has the exported names, the steps of a round (round.go), what a person asks and decides (examination.go,
-// search.go, acknowledge.go), and confirming by invoices (invoiced.go). The packages in internal do the rest, and the
-// comment of each has its rules and invariants:
+// This package has the exported names (names.go), the steps of a round (round.go), what a person asks and decides
+// (examination.go, search.go, acknowledge.go), and confirming by invoices (invoiced.go). The packages in internal do the
+// rest, and the comment of each has its rules and invariants:
 //
 //	rounds     which waiting hours a round compares
 //	repair     billing an hour's difference: by relays after a failover, or by a person after a shortfall

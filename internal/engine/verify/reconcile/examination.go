@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/rounds"
 	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
@@ -49,7 +50,7 @@ type Examination struct {
 //
 // If the provider fails on the way, Examine returns the results so far beside the error.
 func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error) {
-	return r.examineInPortions(ctx, q, func([]compare.Comparison) error { return nil })
+	return r.examineInPortions(ctx, q, func([]Comparison) error { return nil })
 }
 
 // Review is Examine for any number of items. It works on a portion at a time, and keeps only the items of the hours
@@ -58,7 +59,7 @@ func (r *Reconciler) Examine(ctx context.Context, q Query) (*Examination, error)
 func (r *Reconciler) Review(ctx context.Context, q Query, apply bool) (report *Examination, confirmed int, err error) {
 	var refused stuckrows.RowErrors
 	released := &compare.Bucket{}
-	report, err = r.examineInPortions(ctx, q, func(findings []compare.Comparison) error {
+	report, err = r.examineInPortions(ctx, q, func(findings []Comparison) error {
 		if apply {
 			n, err := r.repairs.CorrectAndRecord(ctx, findings)
 			confirmed += n
@@ -83,7 +84,7 @@ func (r *Reconciler) Review(ctx context.Context, q Query, apply bool) (report *E
 func (q Query) whole() bool { return q.Meter != "" && q.Customer != "" && !q.From.IsZero() }
 
 // examineInPortions calls done with the comparisons of each portion, before it adds them to the result.
-func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([]compare.Comparison) error) (*Examination, error) {
+func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([]Comparison) error) (*Examination, error) {
 	ctx, cancel := r.lane.Bound(ctx)
 	defer cancel()
 	all, err := r.lane.Reach(ctx)
@@ -102,7 +103,6 @@ func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([
 	if !q.Uncertain {
 		report.Incomparable = incomparable
 	}
-	var compared []compare.Comparison
 	for budget := q.MaxRequests; budget > 0 && len(requests) > 0 && asking == nil; {
 		portion, rest := r.lane.NextPortion(requests, budget)
 		requests = rest
@@ -128,26 +128,22 @@ func (r *Reconciler) examineInPortions(ctx context.Context, q Query, done func([
 		if report.Comparisons == nil && findings != nil { // JSON tells an empty list from none
 			report.Comparisons = []Comparison{}
 		}
-		compared = append(compared, findings...)
+		report.Comparisons = append(report.Comparisons, findings...)
 	}
 	report.Requests += all.UncountedRequests
-	slices.SortFunc(compared, compare.ByHour)
-	report.Comparisons = slices.Grow(report.Comparisons, len(compared))
-	for i := range compared {
-		report.Comparisons = append(report.Comparisons, pack(&compared[i]))
-	}
+	slices.SortFunc(report.Comparisons, compare.ByHour)
 	return report, asking
 }
 
 // examinePortion returns the comparisons that a query asks for.
 func (r *Reconciler) examinePortion(ctx context.Context, all *lane.Run, q Query, buckets map[Key]*compare.Bucket,
-	responses []lane.Response) ([]compare.Comparison, error) {
+	responses []lane.Response) ([]Comparison, error) {
 	findings, err := compare.Examine(ctx, all, buckets, responses, q.whole())
 	if err != nil {
 		return nil, err
 	}
 	if q.Uncertain {
-		return slices.DeleteFunc(findings, func(f compare.Comparison) bool { return len(f.Doubts) == 0 }), nil
+		return slices.DeleteFunc(findings, func(f Comparison) bool { return len(f.Doubts) == 0 }), nil
 	}
 	searches, err := r.repairs.WeighLosses(ctx, all, findings)
 	all.UncountedRequests += searches
@@ -218,7 +214,7 @@ func (r *Reconciler) finishApplying(ctx context.Context, report *Examination) er
 func (e *Examination) refusedCustomers() []string {
 	var customers []string
 	for i := range e.Comparisons {
-		if f := &e.Comparisons[i]; f.refused {
+		if f := &e.Comparisons[i]; f.Refused {
 			customers = append(customers, f.Customer)
 		}
 	}
@@ -228,4 +224,22 @@ func (e *Examination) refusedCustomers() []string {
 // scope returns the buckets that a query selects by name and time.
 func (q Query) scope() compare.Scope {
 	return compare.Scope{Meter: q.Meter, Customer: q.Customer, From: q.From, To: q.To}
+}
+
+// Shortfalls compares the recorded drifts that q selects again, and returns those in which the provider has less.
+// complete is false if q.MaxRequests didn't suffice. It changes nothing.
+func (r *Reconciler) Shortfalls(ctx context.Context, q Query) (all []Shortfall, complete bool, err error) {
+	ctx, cancel := r.lane.Bound(ctx)
+	defer cancel()
+	p, err := r.lane.Reach(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	return r.repairs.Shortfalls(ctx, p, q.scope(), q.MaxRequests)
+}
+
+// CompareReporters compares the series of meters that have cutovers, the busiest first, and writes nothing. Without
+// q.From, it covers the last MaxHours hours, as far as weir was counting then.
+func (r *Reconciler) CompareReporters(ctx context.Context, q Query) (*Reporters, error) {
+	return reporters.CompareReporters(ctx, r.lane, q.scope(), q.MaxRequests)
 }

@@ -2,8 +2,6 @@ package reconcile
 
 import (
 	"context"
-
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 )
 
 // Steps returns what Run does after each of its pauses.
@@ -13,14 +11,7 @@ func (r *Reconciler) Steps() func(context.Context) error {
 
 // Apply does what Review does after it has compared, so that a test can act in between.
 func (r *Reconciler) Apply(ctx context.Context, report *Examination) (confirmed int, err error) {
-	findings := make([]compare.Comparison, len(report.Comparisons))
-	for i := range findings {
-		findings[i] = *report.Comparisons[i].unpack()
-	}
-	confirmed, err = r.repairs.CorrectAndRecord(ctx, findings)
-	for i := range findings { // an hour that was corrected agrees now
-		report.Comparisons[i] = pack(&findings[i])
-	}
+	confirmed, err = r.repairs.CorrectAndRecord(ctx, report.Comparisons)
 	if err != nil {
 		return confirmed, err
 	}

@@ -10,9 +10,9 @@ import (
 
 func TestFingerprintIgnoresTheOrderOfItems(t *testing.T) {
 	of := func(ids ...int64) string {
-		f := Comparison{bucket: &compare.Bucket{}}
+		f := Comparison{Bucket: &compare.Bucket{}}
 		for _, id := range ids {
-			f.bucket.Add(&lane.Shard{}, compare.Share{Ref: machine.Ref{ID: id}})
+			f.Bucket.Add(&lane.Shard{}, compare.Share{Ref: machine.Ref{ID: id}})
 		}
 		return f.Fingerprint("acknowledge")
 	}

@@ -8,13 +8,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
+// Source is the settings of a reconciler as a sums.Source.
+type Source Config
+
 // Clearer implements sums.Source. It takes DB, Exporter, Owner and Logger from the lane.
-func (c Config) Clearer(lane sums.Lane) (sums.Clearer, error) {
+func (c Source) Clearer(lane sums.Lane) (sums.Clearer, error) {
 	c.DB = lane.DB
 	c.Exporter = lane.Name
 	c.Owner = lane.Owner
 	c.Logger = lane.Logger
-	r, err := New(c)
+	r, err := New(Config(c))
 	if err != nil {
 		return nil, err
 	}
@@ -24,17 +27,17 @@ func (c Config) Clearer(lane sums.Lane) (sums.Clearer, error) {
 // clearer is a Reconciler as a relay needs it.
 type clearer struct {
 	*Reconciler
-	given Config // without the defaults
+	given Source // without the defaults
 }
 
 func (c clearer) Bills(item *machine.Item) (time.Time, bool) {
-	usage, sendable := c.config.Records.Usage(item)
+	usage, sendable := c.lane.Config.Records.Usage(item)
 	return usage.At, sendable && usage.Cancels == nil
 }
 
 func (c clearer) Others() (others []sums.Other, every time.Duration) {
-	all := c.config.Databases
-	if all[0].Label != c.config.Label {
+	all := c.lane.Config.Databases
+	if all[0].Label != c.lane.Config.Label {
 		return nil, 0
 	}
 	for _, d := range all[1:] {
@@ -44,7 +47,7 @@ func (c clearer) Others() (others []sums.Other, every time.Duration) {
 		lane := sums.Lane{Name: there.Exporter, DB: d.DB, Owner: there.Owner, Logger: there.Logger}
 		others = append(others, sums.Other{Label: d.Label, DB: d.DB, Clearer: func() (sums.Clearer, error) { return there.Clearer(lane) }})
 	}
-	return others, c.config.Interval
+	return others, c.lane.Config.Interval
 }
 
 // Clear asks the provider about the old items of the lane in Config.DB, as sums.Clearer says.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )
@@ -84,7 +85,7 @@ SELECT 'usage', 'cus_' || g, 'tokens', $1, '{}', $1::timestamptz + '1 hour', 'su
 	r.window("cus_4711", "tokens", "sum", 5*time.Hour, 8)
 	r.oldJob(usage{"cus_4711", "tokens", "8", 5 * time.Hour})
 	r.round()
-	found, err := reconcile.ReadWatches(t.Context(), r.pool)
+	found, err := reporters.ReadWatches(t.Context(), r.pool)
 	if err != nil || len(found) != 1 {
 		t.Fatalf("got %+v, %v", found, err)
 	}

@@ -21,7 +21,7 @@ import (
 // Run compares buckets with the provider's sums every interval (a round), unless another process does, until ctx ends.
 func (r *Reconciler) Run(ctx context.Context) {
 	l := &roundLoop{Reconciler: r, backoff: 1}
-	job.Run(ctx, r.config.Logger, job.Job{Name: "sums/" + r.config.Exporter, Run: l.step, Pause: l.pause})
+	job.Run(ctx, r.lane.Config.Logger, job.Job{Name: "sums/" + r.lane.Config.Exporter, Run: l.step, Pause: l.pause})
 }
 
 // roundLoop is the state of Run between two rounds.
@@ -83,7 +83,7 @@ func (l *roundLoop) hurry(ctx context.Context) bool {
 		if !l.permitted(ctx) {
 			return false
 		}
-	} else if p, ok := l.config.Records.(Pinger); ok && p.Ping(ctx) != nil {
+	} else if p, ok := l.lane.Config.Records.(Pinger); ok && p.Ping(ctx) != nil {
 		return false
 	}
 	failed := l.failedTurn.Load()
@@ -95,7 +95,7 @@ const tryDeniedEvery = 2 * recheckEvery
 
 // permitted reports whether a key that was denied the sums may read them by now.
 func (l *roundLoop) permitted(ctx context.Context) bool {
-	records, ok := l.config.Records.(interface{ TrySummaries(context.Context) error })
+	records, ok := l.lane.Config.Records.(interface{ TrySummaries(context.Context) error })
 	if !ok || time.Since(l.asked) < tryDeniedEvery {
 		return false
 	}
@@ -109,7 +109,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 		return
 	}
 	l.fail(err)
-	log := l.config.Logger
+	log := l.lane.Config.Logger
 	next := 1
 	switch {
 	case err == nil:
@@ -126,7 +126,7 @@ func (l *roundLoop) runRound(ctx context.Context) {
 		} else if errors.Is(err, ErrDenied) { // may be intended
 			level = slog.LevelWarn
 		}
-		wait = time.Duration(l.backoff) * l.config.Interval
+		wait = time.Duration(l.backoff) * l.lane.Config.Interval
 		next = min(2*l.backoff, maxPause)
 		log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait,
 			"problem", SumsUnread.Code)
@@ -160,32 +160,32 @@ const maxPause = 8
 func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err error) {
 	defer func() { err = errors.Join(err, r.updateGauges(ctx)) }()
 	if !r.lane.First() {
-		return r.config.Interval, r.overdue(ctx)
+		return r.lane.Config.Interval, r.overdue(ctx)
 	}
 	bounded, cancel := r.lane.Bound(ctx)
 	defer cancel()
-	if r.config.OnlyInDoubt {
+	if r.lane.Config.OnlyInDoubt {
 		if any, err := repair.HasWork(bounded, r.lane); err != nil || !any {
-			return r.config.Interval, err
+			return r.lane.Config.Interval, err
 		}
 	}
-	taken, err := r.lane.RoundTurns(r.config.DB).Take(bounded, nil)
+	taken, err := r.lane.RoundTurns(r.lane.Config.DB).Take(bounded, nil)
 	if err != nil {
-		return r.config.Interval, fetch.Wrap("start a round", err)
+		return r.lane.Config.Interval, fetch.Wrap("start a round", err)
 	}
 	if taken.Mine {
 		if err = r.round(bounded); err != nil {
-			r.metrics.failed.Inc()
+			r.lane.Metrics.Failed.Inc()
 			r.failedTurn.Store(&taken)
 		} else {
-			r.metrics.done.Inc()
+			r.lane.Metrics.Done.Inc()
 			r.succeeded.Add(1)
 		}
 		// If the database can't note this, relays report that it fails.
-		since, _ := audit.NoteRound(ctx, r.config.DB, "sums/"+r.config.Exporter, err != nil)
+		since, _ := audit.NoteRound(ctx, r.lane.Config.DB, "sums/"+r.lane.Config.Exporter, err != nil)
 		r.failingSince.Store(since)
 	}
-	return min(taken.Wait, r.config.Interval), err
+	return min(taken.Wait, r.lane.Config.Interval), err
 }
 
 // round polls for error reports, and compares as many buckets as the budget allows, those that have waited longest
@@ -194,7 +194,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 // ORDER: weir's accepted items are collected, then the provider is asked, then weir's own rows are read again. An item
 // that may have reached the provider in between has left a trace by then, and its bucket is postponed.
 func (r *Reconciler) round(ctx context.Context) error {
-	number, budget, err := r.lane.Allowance().Round(ctx, r.config.Owner, r.config.Interval)
+	number, budget, err := r.lane.Allowance().Round(ctx, r.lane.Config.Owner, r.lane.Config.Interval)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (r *Reconciler) round(ctx context.Context) error {
 
 // compareItems is the part of a round that begins with weir's items.
 func (r *Reconciler) compareItems(ctx context.Context, p *rounds.Round) error {
-	if r.config.OnlyInDoubt {
+	if r.lane.Config.OnlyInDoubt {
 		buckets, requests, err := repair.HoursInDoubt(ctx, p.Run)
 		if err != nil || len(requests) == 0 {
 			return err
@@ -218,28 +218,28 @@ func (r *Reconciler) compareItems(ctx context.Context, p *rounds.Round) error {
 		return p.Compare(ctx, buckets, requests)
 	}
 	reporters.WatchReporters(ctx, p.Run, p.Number)
-	if r.config.Poll == nil {
+	if r.lane.Config.Poll == nil {
 		return p.CompareWaiting(ctx)
 	}
 	// Half of the budget is for the sums.
-	made, polling := r.config.Poll(ctx, p.Half())
+	made, polling := r.lane.Config.Poll(ctx, p.Half())
 	p.Budget -= made
 	return errors.Join(polling, p.Spend(ctx, made), p.CompareWaiting(ctx))
 }
 
 // overdue returns an error if the relays of the first database have stopped comparing this one.
 func (r *Reconciler) overdue(ctx context.Context) error {
-	patience := 2*r.config.Interval + time.Minute
-	if r.config.OnlyInDoubt || time.Since(r.made) < patience {
+	patience := 2*r.lane.Config.Interval + time.Minute
+	if r.lane.Config.OnlyInDoubt || time.Since(r.made) < patience {
 		return nil
 	}
 	var recent bool
-	err := r.config.DB.QueryRow(ctx, `
+	err := r.lane.Config.DB.QueryRow(ctx, `
 SELECT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1 AND next_pass_at > clock_timestamp() - $2 * interval '1 second')`,
-		r.config.Exporter, patience.Seconds()).Scan(&recent)
+		r.lane.Config.Exporter, patience.Seconds()).Scan(&recent)
 	if recent {
 		return nil
 	}
 	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: start one, or see its log",
-		ErrNotCompared, r.config.Databases[0].Label))
+		ErrNotCompared, r.lane.Config.Databases[0].Label))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -14,7 +15,7 @@ import (
 //
 // If the provider fails on the way, Search returns the results so far beside the error.
 func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests int) (proven map[int64]Proven, made int, err error) {
-	finder, ok := r.config.Records.(Finder)
+	finder, ok := r.lane.Config.Records.(Finder)
 	if !ok {
 		return nil, 0, nil
 	}
@@ -25,7 +26,7 @@ func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests
 	var items []machine.Item
 	recent := map[int64]bool{}
 	err = own.Part().Each(ctx, ledger.Uncertain, func(e *ledger.Entry) {
-		if e.State == machine.Uncertain && ids[e.ID] && len(items) < maxRequests*FindMost {
+		if e.State == machine.Uncertain && ids[e.ID] && len(items) < maxRequests*lane.FindMost {
 			items = append(items, e.Item)
 			recent[e.ID] = !e.Since.Before(own.Limit)
 		}
@@ -34,9 +35,9 @@ func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests
 		return nil, 0, err
 	}
 	proven = map[int64]Proven{}
-	for some := range slices.Chunk(items, FindMost) {
+	for some := range slices.Chunk(items, lane.FindMost) {
 		made++
-		r.metrics.requests.Inc()
+		r.lane.Metrics.Requests.Inc()
 		found, err := finder.Find(ctx, some, own.Now)
 		if err != nil {
 			return proven, made, fmt.Errorf("search for events: %w", err)
@@ -47,7 +48,7 @@ func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests
 				continue
 			}
 			to := map[Verdict]machine.State{Counted: machine.Accepted, NotCounted: machine.Pending}[f.Verdict]
-			proven[it.ID] = Proven{machine.Recovery{Ref: it.Ref(), Identity: it.Identity, To: to, Why: f.Why}, f.Verdict}
+			proven[it.ID] = Proven{Recovery: machine.Recovery{Ref: it.Ref(), Identity: it.Identity, To: to, Why: f.Why}, Verdict: f.Verdict}
 		}
 	}
 	return proven, made, nil

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/unvouched"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -128,10 +127,3 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
  ORDER BY s.id
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)
 }
-
-// UnknownCustomer is the code of items that are rejected because the provider has never had their customer:
-// "meter_event_customer_not_found". Stripe's error reports use it too.
-const UnknownCustomer = customers.UnknownCustomer
-
-// ByLookup ends the last error of those items, where it is weir that has found out, and no error report.
-const ByLookup = customers.ByLookup

@@ -1,15 +1,51 @@
 package compare
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
 )
+
+// Fingerprint identifies the decision and the state of the bucket that a person saw. It differs if anything has changed
+// since.
+func (f *Comparison) Fingerprint(decision string) string {
+	h := sha256.New()
+	fmt.Fprintln(h, decision, f.Key, f.Formula, f.Status, f.Expected, f.Found, f.Bucket.Confirmed.Events, f.Bucket.Confirmed.Sum)
+	claims := map[string][]machine.Ref{} // they were read in the order of the server's plan, which may change
+	byID := func(a, b Share) int { return cmp.Compare(a.ID, b.ID) }
+	for _, s := range slices.SortedFunc(slices.Values(f.Bucket.Shares), byID) {
+		claims[s.In.Label] = append(claims[s.In.Label], s.Ref)
+	}
+	fmt.Fprintln(h, claims)
+	for _, d := range f.Doubts {
+		fmt.Fprintln(h, d.ID, d.Token, d.State)
+	}
+	return hex.EncodeToString(h.Sum(nil)[:6])
+}
+
+// Acknowledgeable returns why the provider's surplus in the bucket can't be acknowledged, or nil if it can.
+func (f *Comparison) Acknowledgeable() error {
+	if f.Status != proof.Differs || f.Side() != "provider" {
+		return fmt.Errorf("acknowledge: the provider's sum is not above weir's: use --missing for items that it lacks")
+	}
+	// Otherwise an uncertain item's usage would count as explained: the sum would prove that the item never arrived,
+	// and weir would send it again.
+	if n := len(f.Doubts); n > 0 {
+		return fmt.Errorf("acknowledge: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
+	}
+	return nil
+}
 
 const acknowledgeSQL = `
 WITH noted AS (

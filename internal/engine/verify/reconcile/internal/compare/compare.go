@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
 
 // Plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get
@@ -87,7 +88,7 @@ func Examine(ctx context.Context, r *lane.Run, buckets map[lane.Key]*Bucket, res
 		if b.refusal != nil {
 			f = unknown(b)
 		}
-		if f.Status == Differs { // show the provider's own sum
+		if f.Status == proof.Differs { // show the provider's own sum
 			f.Expected, f.Found = f.Expected.Add(b.aliased), f.Found.Add(b.aliased)
 		}
 		if f.empty() {
@@ -103,7 +104,7 @@ func Examine(ctx context.Context, r *lane.Run, buckets map[lane.Key]*Bucket, res
 		if past.Covers(b.Hour, b.Drifted) {
 			f.forget()
 		}
-		if f.Status == Differs || f.Status == Unclear {
+		if f.Status == proof.Differs || f.Status == proof.Unclear {
 			if err := f.explain(ctx); err != nil {
 				return nil, err
 			}

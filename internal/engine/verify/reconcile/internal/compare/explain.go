@@ -21,16 +21,16 @@ func (f *Comparison) explain(ctx context.Context) error {
 			f.Candidates = append(f.Candidates, c)
 		}
 	}
-	if f.Status == Unclear {
+	if f.Status == proof.Unclear {
 		for _, d := range f.Doubts {
-			if d.Verdict != lane.Reported {
+			if d.Verdict != proof.Reported {
 				add(d, string(d.Verdict)+": "+d.Why)
 			}
 		}
 		return nil
 	}
 	for _, d := range f.Doubts {
-		if !d.repeats && (d.Verdict == lane.Counted || d.Verdict == lane.CannotTell && f.adds(d)) {
+		if !d.repeats && (d.Verdict == proof.Counted || d.Verdict == proof.CannotTell && f.adds(d)) {
 			add(d, "uncertain, and the provider may have counted it")
 		}
 	}
@@ -92,7 +92,7 @@ func (f *Comparison) lacks(d UncertainItem) bool {
 func (f *Comparison) proven() bool {
 	counted := 0
 	for _, d := range f.Doubts {
-		if d.Verdict == lane.Counted && !d.repeats {
+		if d.Verdict == proof.Counted && !d.repeats {
 			counted++
 		}
 	}

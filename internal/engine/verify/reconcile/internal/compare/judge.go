@@ -7,7 +7,6 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
 
@@ -16,11 +15,11 @@ import (
 func judge(b *Bucket, formula ledger.Formula, found decimal.Decimal) Comparison {
 	c := b.hour(formula, found).Compare()
 	f := Comparison{
-		Key: b.Key, Status: Status(c.Agreement), Why: c.Why, Formula: formula, Expected: c.Expected, Found: c.Found,
+		Key: b.Key, Status: c.Agreement, Why: c.Why, Formula: formula, Expected: c.Expected, Found: c.Found,
 		Items: len(b.Shares), Confirmed: b.Confirmed.Events, Doubts: b.doubts, Bucket: b,
 	}
 	for i, finding := range c.Findings {
-		f.Doubts[i].settle(lane.Verdict(finding.Verdict), "%s", finding.Why)
+		f.Doubts[i].settle(finding.Verdict, "%s", finding.Why)
 	}
 	if c.Judged {
 		f.Doubts = append(f.Doubts, b.reported...)
@@ -42,34 +41,34 @@ func (b *Bucket) hour(formula ledger.Formula, found decimal.Decimal) proof.Hour 
 // unknown returns the comparison of a bucket whose sum the provider refuses to tell.
 func unknown(b *Bucket) Comparison {
 	f := judge(b, b.formula, decimal.Zero)
-	if b.Drifted && f.Status == Agrees && f.Items == 0 && f.Confirmed == 0 && len(f.Doubts) == 0 {
+	if b.Drifted && f.Status == proof.Agrees && f.Items == 0 && f.Confirmed == 0 && len(f.Doubts) == 0 {
 		return f // its items were rejected: nothing is left to compare
 	}
-	f.Refused = f.Status == Differs && !errors.Is(b.refusal, errOtherFormula)
-	f.Status, f.Why, f.Found = Unclear, b.refusal.Error(), decimal.Zero
+	f.Refused = f.Status == proof.Differs && !errors.Is(b.refusal, errOtherFormula)
+	f.Status, f.Why, f.Found = proof.Unclear, b.refusal.Error(), decimal.Zero
 	leaveUnclear(f.Doubts, f.Why)
 	return f
 }
 
 // forget takes back all that the comparison has concluded from the sums.
 func (f *Comparison) forget() {
-	f.Status = Forgotten
+	f.Status = proof.Forgotten
 	f.Why = "weir may have removed a part of what it sent in this hour, so the sums prove nothing: ask the provider"
 	for i := range f.Doubts {
-		if d := &f.Doubts[i]; d.Verdict != lane.Reported {
-			d.Verdict, d.Why = lane.CannotTell, f.Why
+		if d := &f.Doubts[i]; d.Verdict != proof.Reported {
+			d.Verdict, d.Why = proof.CannotTell, f.Why
 		}
 	}
 }
 
 // settle sets the item's verdict, and its reason.
-func (d *UncertainItem) settle(v lane.Verdict, format string, args ...any) {
+func (d *UncertainItem) settle(v proof.Verdict, format string, args ...any) {
 	d.Verdict = v
 	d.Why = fmt.Sprintf(format, args...)
 }
 
 func leaveUnclear(doubts []UncertainItem, why string) {
 	for i := range doubts {
-		doubts[i].Verdict, doubts[i].Why = lane.CannotTell, why
+		doubts[i].Verdict, doubts[i].Why = proof.CannotTell, why
 	}
 }

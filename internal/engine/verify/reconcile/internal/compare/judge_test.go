@@ -19,7 +19,7 @@ import (
 func TestVerdictsAreNeverWrong(t *testing.T) {
 	const runs = 3000
 	random := rand.New(rand.NewPCG(1, 2))
-	seen := map[lane.Verdict]int{}
+	seen := map[proof.Verdict]int{}
 	for range runs {
 		formula := []ledger.Formula{ledger.Sum, ledger.Count, ledger.Last}[random.IntN(3)]
 		b := &Bucket{}
@@ -50,15 +50,15 @@ func TestVerdictsAreNeverWrong(t *testing.T) {
 		for _, d := range f.Doubts {
 			seen[d.Verdict]++
 			some = some || counted[d.ID] && !proof.Weight(d.Value, formula).IsZero()
-			if d.Verdict == lane.Counted && !counted[d.ID] || d.Verdict == lane.NotCounted && counted[d.ID] {
+			if d.Verdict == proof.Counted && !counted[d.ID] || d.Verdict == proof.NotCounted && counted[d.ID] {
 				t.Fatalf("%s, found %s, expected %s: item of %s at %d is said to be %s: %s", formula, f.Found, f.Expected, d.Value, d.At.Unix(), d.Verdict, d.Why)
 			}
 		}
-		if formula != ledger.Last && f.Status == Agrees && some {
+		if formula != ledger.Last && f.Status == proof.Agrees && some {
 			t.Fatalf("%s agrees at %s with doubtful items in it: %s", formula, f.Found, fmt.Sprint(f.Doubts))
 		}
 	}
-	if seen[lane.Counted] < runs/100 || seen[lane.NotCounted] < runs/100 || seen[lane.CannotTell] < runs/100 {
+	if seen[proof.Counted] < runs/100 || seen[proof.NotCounted] < runs/100 || seen[proof.CannotTell] < runs/100 {
 		t.Errorf("the runs prove little: %v", seen)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )
@@ -31,8 +32,8 @@ func Record(ctx context.Context, l *lane.Lane, findings []Comparison, correct Co
 }
 
 func recordOne(ctx context.Context, l *lane.Lane, f *Comparison, correct Corrector) (confirmed int, err error) {
-	agrees := f.Status == Agrees
-	if f.Status == Differs {
+	agrees := f.Status == proof.Agrees
+	if f.Status == proof.Differs {
 		if agrees, err = correct(ctx, f); err != nil {
 			return 0, err
 		}
@@ -40,14 +41,14 @@ func recordOne(ctx context.Context, l *lane.Lane, f *Comparison, correct Correct
 	switch {
 	case agrees:
 		return Confirm(ctx, l, f)
-	case f.Status == Differs, f.Status == Unclear:
+	case f.Status == proof.Differs, f.Status == proof.Unclear:
 		return 0, f.Bucket.Shards.Each(func(d *lane.Shard) error { return reportDrift(ctx, d, f) })
 	}
 	return 0, nil
 }
 
 // wasCorrected reports whether a corrector has made the hour agree.
-func (f *Comparison) wasCorrected() bool { return f.Status == Agrees && f.Why != "" }
+func (f *Comparison) wasCorrected() bool { return f.Status == proof.Agrees && f.Why != "" }
 
 // ResolveSQL resolves the drift of a bucket.
 const ResolveSQL = `
@@ -143,7 +144,7 @@ func LogRound(l *lane.Lane, findings []Comparison, confirmed, requests int) {
 	differ := 0
 	for i := range findings {
 		f := &findings[i]
-		if f.Status != Differs && f.Status != Unclear {
+		if f.Status != proof.Differs && f.Status != proof.Unclear {
 			continue
 		}
 		differ++

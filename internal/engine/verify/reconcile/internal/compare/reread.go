@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -57,9 +58,9 @@ func FindTwins(ctx context.Context, all lane.Shards, buckets map[lane.Key]*Bucke
 // repeat decides an item by its twin in a database.
 func (d *UncertainItem) repeat(database string, removed bool) {
 	d.repeats = true
-	d.settle(lane.Counted, "database %s has sent the same item, and the provider has accepted it", database)
+	d.settle(proof.Counted, "database %s has sent the same item, and the provider has accepted it", database)
 	if removed {
-		d.settle(lane.CannotTell, "database %s had an item with the same identity: "+
+		d.settle(proof.CannotTell, "database %s had an item with the same identity: "+
 			"look for its identifier in the provider's log of requests", database)
 	}
 }
@@ -117,7 +118,7 @@ func addDoubt(shard *lane.Shard, b *Bucket, e *ledger.Entry, named map[[32]byte]
 	case e.State == machine.Rejected:
 		b.refused = append(b.refused, d)
 	case isNamed:
-		d.settle(lane.Reported, "the provider's error report names it: %s", code)
+		d.settle(proof.Reported, "the provider's error report names it: %s", code)
 		b.reported = append(b.reported, d)
 	default:
 		b.doubts = append(b.doubts, d)

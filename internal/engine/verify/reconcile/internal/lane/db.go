@@ -23,7 +23,7 @@ type DB interface {
 type Database struct {
 	Label string // "" if it is the only one
 	DB    DB
-	// PeriodEnds is as in reconcile.Config, by the billing periods that this database knows. It may be nil.
+	// PeriodEnds is as in Config, by the billing periods that this database knows. It may be nil.
 	PeriodEnds func(ctx context.Context, tenants []string, times []time.Time) ([]time.Time, error)
 }
 

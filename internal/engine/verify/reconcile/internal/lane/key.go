@@ -8,7 +8,6 @@ import (
 )
 
 // Key identifies a bucket of a lane: the usage of one customer on one meter in one hour.
-// It is public as reconcile.Key.
 type Key struct {
 	Mode     string    `json:"mode"`
 	Meter    string    `json:"meter"` // event name

@@ -8,6 +8,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -79,7 +80,7 @@ const FindMost = 100
 
 // Found is what a search proves about an item. Without a Verdict, the sums decide; with CannotTell, a person does.
 type Found struct {
-	Verdict Verdict
+	Verdict proof.Verdict
 	Why     string
 	// Kept describes the provider's event, if that has other content. Elsewhere reports that it differs in more than its
 	// value and its time within the hour.
@@ -88,17 +89,6 @@ type Found struct {
 	// Value is the value of such an event, if the search shows it.
 	Value decimal.NullDecimal
 }
-
-// Verdict is what the provider's sum proves about an uncertain item.
-type Verdict string
-
-// The verdicts.
-const (
-	Counted    Verdict = "counted"
-	NotCounted Verdict = "not_counted"
-	CannotTell Verdict = "cannot_tell"
-	Reported   Verdict = "reported" // the provider's error report names it: it was refused
-)
 
 // Pinger are Records that can tell an outage of the provider from requests for sums that fail.
 type Pinger interface {

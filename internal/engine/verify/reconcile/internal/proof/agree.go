@@ -21,20 +21,22 @@ type Hour struct {
 	Until    time.Time
 }
 
-// Agreement is the answer to "do the sums agree?".
-type Agreement string
+// Status is the answer to "do the sums agree?".
+type Status string
 
-// The agreements.
+// The statuses.
 const (
-	Agrees   Agreement = "agrees"
-	Differs  Agreement = "differs"
-	InFlight Agreement = "in_flight"
-	Unclear  Agreement = "unclear"
+	Agrees   Status = "agrees"    // the sums are equal
+	Differs  Status = "differs"   // they are not
+	InFlight Status = "in_flight" // can't be compared yet: an item may be on its way
+	Unclear  Status = "unclear"   // equal, or nearly, in more than one way
+
+	Forgotten Status = "forgotten" // can't be compared any more: weir may have removed a part of its sum
 )
 
 // Comparison is what an hour's sum proves.
 type Comparison struct {
-	Agreement       Agreement
+	Agreement       Status
 	Why             string          // it is unclear, or in flight
 	Expected, Found decimal.Decimal // without what rounding has added
 	Findings        []Finding       // one for each uncertain item

@@ -18,6 +18,7 @@ const (
 	Counted    Verdict = "counted"
 	NotCounted Verdict = "not_counted"
 	CannotTell Verdict = "cannot_tell"
+	Reported   Verdict = "reported" // the provider's error report names it: it was refused
 )
 
 // Finding is a verdict, and its reason.

@@ -54,7 +54,7 @@ func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (agrees b
 		return false, nil
 	}
 	r.Metrics.Confirmed.Add(float64(f.Items))
-	f.Status = compare.Agrees
+	f.Status = proof.Agrees
 	f.Why = fmt.Sprintf("corrected by %s after a failover", difference)
 	f.Candidates = nil
 	return true, nil
@@ -127,8 +127,7 @@ func (r *Repairer) plain(w *window) *proof.Window {
 	plain := &proof.Window{Raw: madeByWindow(w.first()), Series: dimensionsOf(&w.first().Item)}
 	for _, e := range w.items {
 		event := r.recall(e)
-		item := proof.Item{Value: e.Value, Accepted: e.Accepted, Repeated: e.Duplicate, Kept: event.Value}
-		item.Search = proof.Verdict(event.Verdict)
+		item := proof.Item{Value: e.Value, Accepted: e.Accepted, Repeated: e.Duplicate, Search: event.Verdict, Kept: event.Value}
 		plain.Items = append(plain.Items, item)
 	}
 	return plain

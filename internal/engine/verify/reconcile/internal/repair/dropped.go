@@ -71,7 +71,7 @@ func (r *Repairer) rejectDropped(ctx context.Context, f *compare.Comparison) (ag
 	b.Shares = slices.DeleteFunc(b.Shares, func(s compare.Share) bool { return isDropped[s.ID] })
 	f.Items = len(b.Shares)
 	f.Expected = f.Found
-	f.Status = compare.Agrees
+	f.Status = proof.Agrees
 	f.Why = ""
 	f.Candidates = nil
 	return true, nil

@@ -36,7 +36,7 @@ func (r *Repairer) WeighLosses(ctx context.Context, all *lane.Run, findings []co
 		}
 		in := map[int64]*compare.Comparison{}
 		for i := range findings {
-			if f := &findings[i]; f.Status == compare.Agrees || f.Status == compare.Differs {
+			if f := &findings[i]; f.Status == proof.Agrees || f.Status == proof.Differs {
 				for _, id := range f.Bucket.IDs(d.Label) {
 					in[id] = f
 				}
@@ -51,7 +51,7 @@ func (r *Repairer) WeighLosses(ctx context.Context, all *lane.Run, findings []co
 	}
 	for i := range findings {
 		f := &findings[i]
-		if f.Status == compare.Differs && len(f.Candidates) == 0 && f.Side() == "provider" &&
+		if f.Status == proof.Differs && len(f.Candidates) == 0 && f.Side() == "provider" &&
 			slices.ContainsFunc(losses, func(l loss) bool { return !f.Hour.Before(l.From) && f.Hour.Before(l.To) }) {
 			f.Why = "it may have been sent before a failover lost those commits: see docs/operate/failover.md"
 		}
@@ -69,15 +69,15 @@ func (r *Repairer) WeighLosses(ctx context.Context, all *lane.Run, findings []co
 	}
 	for f, items := range inDoubt {
 		f.InDoubt = true
-		if f.Unsearched && f.Status == compare.Agrees {
-			f.Status = compare.InFlight
+		if f.Unsearched && f.Status == proof.Agrees {
+			f.Status = proof.InFlight
 			f.Why = "items are in doubt after a failover, and the search for their events failed: " + failure.Error()
 		} else {
 			r.weighEvents(f, items)
 		}
 	}
 	for i := range findings {
-		if f := &findings[i]; f.Status == compare.Differs && (f.InDoubt || len(losses) > 0 && f.Side() == "provider") {
+		if f := &findings[i]; f.Status == proof.Differs && (f.InDoubt || len(losses) > 0 && f.Side() == "provider") {
 			if err := r.adviseAfterLoss(ctx, f); err != nil {
 				return made, err
 			}
@@ -99,17 +99,17 @@ func (r *Repairer) weighEvents(f *compare.Comparison, items []*ledger.Entry) {
 	}
 	divided := surpluses != nil
 	if slices.ContainsFunc(surpluses, func(d decimal.Decimal) bool { return !d.IsZero() }) {
-		f.Status = compare.Differs // even if the windows' differences cancel out
+		f.Status = proof.Differs // even if the windows' differences cancel out
 	}
 	otherValues := map[string]bool{} // the dimensions of the items whose events have other values
 	for _, e := range items {
 		event := r.recall(e)
-		if event.Verdict != lane.CannotTell {
+		if event.Verdict != proof.CannotTell {
 			continue
 		}
 		otherValues[dimensionsOf(&e.Item)] = true
 		if event.Elsewhere || len(otherValues) > 1 && !divided && !f.Unsearched {
-			f.Status = compare.Unclear
+			f.Status = proof.Unclear
 			f.Why = "from before a failover, the provider keeps " + event.Kept + " under the identifier " + e.Identifier() +
 				": correct that there, then run weir recover --as confirmed"
 		}
@@ -167,7 +167,7 @@ func (r *Repairer) findAll(ctx context.Context, queue []search, now time.Time) (
 		}
 		var unfinished []search
 		for _, s := range queue[:taken] {
-			if len(s.items) > searchStep && r.recall(s.items[searchStep-1]).Verdict == lane.CannotTell {
+			if len(s.items) > searchStep && r.recall(s.items[searchStep-1]).Verdict == proof.CannotTell {
 				unfinished = append(unfinished, search{hour: s.hour, items: s.items[searchStep:]})
 			}
 		}
@@ -191,7 +191,7 @@ func (r *Repairer) nextRequest(queue []search) (unknown []machine.Item, taken in
 // remember keeps the events that were found: they never change, and searches are scarce.
 func (r *Repairer) remember(items []machine.Item, results []lane.Found) {
 	for i, event := range results {
-		if event.Verdict == lane.Counted || event.Verdict == lane.CannotTell {
+		if event.Verdict == proof.Counted || event.Verdict == proof.CannotTell {
 			r.remembered.Add(1)
 			r.events.Store(items[i].Identifier()+string(items[i].Payload), event)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
 
 // A lost history may have sent usage for an hour of which this one has no item, so nothing waits to be compared there.
@@ -135,7 +136,7 @@ func (r *Repairer) CompareLost(ctx context.Context, all *lane.Run, budget int) (
 	if err != nil {
 		return made, errors.Join(asking, err)
 	}
-	findings = slices.DeleteFunc(findings, func(f compare.Comparison) bool { return f.Status != compare.Differs })
+	findings = slices.DeleteFunc(findings, func(f compare.Comparison) bool { return f.Status != proof.Differs })
 	searches, err := r.Conclude(ctx, all, findings, made)
 	if made += searches; err != nil {
 		return made, errors.Join(asking, err)

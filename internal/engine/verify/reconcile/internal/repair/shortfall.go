@@ -3,25 +3,39 @@ package repair
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
 )
 
 // Shortfall is an hour in which the provider has less than it has accepted, and whose difference a person may have billed.
 type Shortfall struct {
-	Repairer *Repairer
-	Hour     *compare.Comparison
+	Lane string `json:"lane"`
+	lane.Key
+	Expected decimal.Decimal `json:"expected"`
+	Found    decimal.Decimal `json:"found"`
+	// Obstacle says why the difference can't be billed, and what to do instead. It is "" if Bill can.
+	Obstacle string `json:"obstacle,omitempty"`
+	// Fingerprint differs if anything of the hour has changed.
+	Fingerprint string `json:"-"`
+
+	repairer *Repairer
+	hour     *compare.Comparison
 	windows  []*window // the first one sends the difference
 }
 
-// CompareShort returns the hours in which the provider had less at the latest comparison, and still has.
-func (r *Repairer) CompareShort(ctx context.Context, all *lane.Run, selected compare.Scope,
-	maxRequests int) (hours []compare.Comparison, complete bool, err error) {
+// Shortfalls returns the hours in which the provider had less at the latest comparison, and still has.
+func (r *Repairer) Shortfalls(ctx context.Context, all *lane.Run, selected compare.Scope,
+	maxRequests int) (found []Shortfall, complete bool, err error) {
 	short := map[lane.Key]*compare.Bucket{}
 	since := all.Over()
 	selected.Mode = r.Config.Records.Mode()
@@ -43,38 +57,49 @@ func (r *Repairer) CompareShort(ctx context.Context, all *lane.Run, selected com
 	if err != nil {
 		return nil, false, err
 	}
-	if hours, err = compare.Examine(ctx, all, buckets, responses, false); err != nil {
+	hours, err := compare.Examine(ctx, all, buckets, responses, false)
+	if err != nil {
 		return nil, false, err
 	}
 	hours = slices.DeleteFunc(hours, func(f compare.Comparison) bool {
-		return short[f.Key] == nil || f.Status == compare.Agrees || !f.Found.LessThan(f.Expected)
+		return short[f.Key] == nil || f.Status == proof.Agrees || !f.Found.LessThan(f.Expected)
 	})
-	_, err = r.WeighLosses(ctx, all, hours)
-	return hours, made < maxRequests || len(responses) == len(requests), err
+	if _, err := r.WeighLosses(ctx, all, hours); err != nil {
+		return nil, false, err
+	}
+	for _, f := range hours {
+		s := Shortfall{Lane: r.Config.Exporter, Key: f.Key, Expected: f.Expected, Found: f.Found,
+			Fingerprint: f.Fingerprint("shortfall"), repairer: r, hour: &f}
+		if s.Obstacle, err = s.plan(ctx); err != nil {
+			return nil, false, fmt.Errorf("%s: %w", lane.Describe(f.Key), err)
+		}
+		found = append(found, s)
+	}
+	return found, made < maxRequests || len(responses) == len(requests), nil
 }
 
 // instead returns the advice where no window can bill the shortfall.
 func (s *Shortfall) instead() string {
-	if s.Hour.InDoubt {
+	if s.hour.InDoubt {
 		return ": after a failover, " + byHand
 	}
 	return ": use --missing for the items that the provider says it has dropped, or carry the usage once its invoice is final"
 }
 
-// Plan finds the window that bills the shortfall, or returns what is in the way.
-func (s *Shortfall) Plan(ctx context.Context) (obstacle string, err error) {
-	f := s.Hour
-	history, err := s.Repairer.historyOf(ctx, f)
+// plan finds the window that bills the shortfall, or returns what is in the way.
+func (s *Shortfall) plan(ctx context.Context) (obstacle string, err error) {
+	f := s.hour
+	history, err := s.repairer.historyOf(ctx, f)
 	switch {
 	case err != nil:
 		return "", err
-	case f.Status != compare.Differs:
+	case f.Status != proof.Differs:
 		return f.Why, nil
 	case f.Unsearched:
 		return "the search for its items in doubt has failed: try again in a minute", nil
 	case len(f.Doubts) > 0:
 		return "it has uncertain items: run weir recover first", nil
-	case f.Formula != ledger.Sum || s.Repairer.Config.Correct == nil:
+	case f.Formula != ledger.Sum || s.repairer.Config.Correct == nil:
 		return "its meter doesn't add up values" + s.instead(), nil
 	case f.Bucket.Shared || f.Bucket.HasTwins():
 		return "its sum also covers another name of the customer, or an item of two databases" + s.instead(), nil
@@ -82,13 +107,13 @@ func (s *Shortfall) Plan(ctx context.Context) (obstacle string, err error) {
 		return "an acknowledgement may be the difference: see weir reconcile list --resolved, and --undo it", nil
 	case !history.Settled():
 		return "the provider may still be counting: run weir reconcile --apply, and try again after " +
-			units.Duration(s.Repairer.Config.Interval), nil
+			units.Duration(s.repairer.Config.Interval), nil
 	}
 	return s.chooseWindow(ctx)
 }
 
 func (s *Shortfall) chooseWindow(ctx context.Context) (obstacle string, err error) {
-	f := s.Hour
+	f := s.hour
 	all, err := readWindows(ctx, f.Bucket, ledger.Accepted)
 	if err != nil {
 		return "", err
@@ -100,7 +125,7 @@ func (s *Shortfall) chooseWindow(ctx context.Context) (obstacle string, err erro
 	if len(s.windows) == 0 || slices.ContainsFunc(all, isEnqueued) {
 		return "it has items that don't come from raw usage" + s.instead(), nil
 	}
-	if alike, err := s.Repairer.billedAlike(ctx, f, all); err != nil || !alike {
+	if alike, err := s.repairer.billedAlike(ctx, f, all); err != nil || !alike {
 		return "its items may have different prices, by their dimensions or billing periods" + s.instead(), err
 	}
 	s.windows[0].surplus = f.Found.Sub(f.Expected)
@@ -121,7 +146,13 @@ func tryCorrecting(ctx context.Context, d *lane.Shard, windows []*window) error 
 	return errors.Join(failure, tx.Rollback(context.WithoutCancel(ctx)))
 }
 
-// Bill sends the difference, and confirms the hour's items. Call it only if Plan has found nothing in the way.
+// Bill has a window of the hour send what the provider lacks, and confirms the hour's items.
 func (s *Shortfall) Bill(ctx context.Context, by machine.Operator) error {
-	return s.Repairer.repair(ctx, s.Hour, s.windows, func(int64) machine.Operator { return by })
+	if err := by.Validate(); err != nil {
+		return err
+	}
+	if s.Obstacle != "" {
+		return fmt.Errorf("%s: %s", lane.Describe(s.Key), s.Obstacle)
+	}
+	return fetch.Wrap(lane.Describe(s.Key), s.repairer.repair(ctx, s.hour, s.windows, func(int64) machine.Operator { return by }))
 }

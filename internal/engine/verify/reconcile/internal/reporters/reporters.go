@@ -23,7 +23,6 @@ import (
 // ORDER: the provider is asked before the items are read, so whatever weir has sent is among them.
 
 // Reporters is the result of CompareReporters.
-// It is public as reconcile.Reporters.
 type Reporters struct {
 	Series   []SeriesSums `json:"series"`
 	Requests int          `json:"requests"`
@@ -31,7 +30,6 @@ type Reporters struct {
 }
 
 // SeriesSums compares the hours of a customer on a meter.
-// It is public as reconcile.SeriesSums.
 type SeriesSums struct {
 	Customer string `json:"customer"`
 	Meter    string `json:"meter"`         // event name
@@ -52,7 +50,6 @@ type SeriesSums struct {
 const ByPeriod = "its meter is billed by the period, so only invoices can be compared"
 
 // HourSums are both numbers of an hour.
-// It is public as reconcile.HourSums.
 type HourSums struct {
 	Hour     time.Time       `json:"hour"`
 	Weir     decimal.Decimal `json:"weir"`

@@ -35,7 +35,6 @@ const (
 )
 
 // Watch is what the rounds of a lane have found around cutovers. Every database has it.
-// It is public as reconcile.Watch.
 type Watch struct {
 	Lane     string        `json:"lane"`
 	At       time.Time     `json:"at"` // of the latest round
