@@ -122,6 +122,7 @@ func (w *world) sendInTime() {
 // provider has the lines that it is given.
 type provider struct {
 	reconcile.Records
+	feeds.Feed
 	lines []feeds.Line
 }
 

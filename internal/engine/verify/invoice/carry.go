@@ -3,7 +3,6 @@ package invoice
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/core/settle"
@@ -18,18 +17,14 @@ import (
 )
 
 // PlanCarry reads a line's invoice and the customer's subscriptions again, stores the result, and returns the decision
-// to carry the usage that missed it into the current period. c.Provider must be a Feed.
+// to carry the usage that missed it into the current period.
 func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, budget *feeds.Budget) (*store.Settlement, error) {
-	feed, ok := c.Provider.(feeds.Feed)
-	if !ok {
-		return nil, errors.New("invoice: the provider is no Feed")
-	}
 	if s.Mode != c.Records.Mode() {
 		return store.Refuse(s, "the line is from mode "+s.Mode+", and the lane's key isn't"), nil
 	}
 
 	// Read, as a round does.
-	p, err := plannerForPerson(ctx, &c, feed, budget)
+	p, err := plannerForPerson(ctx, &c, budget)
 	if err != nil {
 		return nil, err
 	}
@@ -104,12 +99,12 @@ func examineWithPartners(ctx context.Context, p *debts.Planner, line store.Store
 }
 
 // plannerForPerson returns a planner that begins with the relays' progress, and has read the events since.
-func plannerForPerson(ctx context.Context, c *scope.Config, feed feeds.Feed, b *feeds.Budget) (*debts.Planner, error) {
+func plannerForPerson(ctx context.Context, c *scope.Config, b *feeds.Budget) (*debts.Planner, error) {
 	saved, now, err := progress.Read(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	p := &debts.Planner{Surveyor: gaps.NewSurveyor(c, saved, feed, b, now, gaps.PayersOnce(ctx, c))}
+	p := &debts.Planner{Surveyor: gaps.NewSurveyor(c, saved, b, now, gaps.PayersOnce(ctx, c))}
 	if err := c.Check(ctx); err != nil {
 		return nil, err
 	}

@@ -89,11 +89,14 @@ func words(err error) string {
 	return err.Error()
 }
 
-// hurrySQL makes a round due if the expired items aren't those that the last one has left, unless one is under way.
-const hurrySQL = `
+// hurryAnywaySQL makes a round due, unless one is under way.
+const hurryAnywaySQL = `
 UPDATE weir.reconcilers
    SET invoices_next_at = now()
- WHERE exporter = $1 AND invoices_next_at > now() + $2::interval AND invoices_problem IS NULL
+ WHERE exporter = $1 AND invoices_next_at > now() + $2::interval`
+
+// hurrySQL makes a round due if the expired items aren't those that the last one has left, unless one is under way.
+const hurrySQL = hurryAnywaySQL + ` AND invoices_problem IS NULL
    AND (SELECT sum(d.id) FROM weir.deliveries d JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
          WHERE d.exporter = $1 AND o.mode = $3 AND ` + ledger.ExpiredSQL + `)
        <> coalesce(invoices_progress #>> '{expired,0}', '0')::numeric`
@@ -119,10 +122,7 @@ type FreeTier struct {
 	announced bool // see announceAnswers
 }
 
-const announceSQL = `
-UPDATE weir.reconcilers
-   SET invoices_next_at = now()
- WHERE exporter = $1 AND invoices_next_at > now() + $2::interval
+const announceSQL = hurryAnywaySQL + `
    AND invoices_progress -> 'answered' IS DISTINCT FROM to_jsonb($3::text[])`
 
 // announceAnswers makes a round due if the last one had other answers, unless one is under way. A keeper does that once,

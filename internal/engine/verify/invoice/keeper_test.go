@@ -75,7 +75,7 @@ func (r *rig) unsettled(want ...string) []store.Stored {
 
 func (r *rig) planCarry(s *store.Stored) *store.Settlement {
 	records := connection.Of(r.exporter).Records
-	return ok(invoice.PlanCarry(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, s, &feeds.Budget{Max: 20}))
+	return ok(invoice.PlanCarry(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.InvoiceFeed()}, s, &feeds.Budget{Max: 20}))
 }
 
 func (r *rig) apply(s *store.Settlement) error {
@@ -420,7 +420,7 @@ func TestKeeperFollowsCancellations(t *testing.T) {
 	r.unsettled("-100 unsent")
 }
 
-// A program's own Feed has only the exported methods.
+// A Feed need have none of the further abilities.
 func TestKeeperFollowsAnyFeed(t *testing.T) {
 	r := newKept(t)
 	r.subscribe("tokens", plain, "")

@@ -206,7 +206,7 @@ func (r *rig) compare(key stripe.Key, q feeds.Query) *invoice.Report {
 	if q.MaxRequests == 0 {
 		q.MaxRequests = 100
 	}
-	return ok(invoice.Compare(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.Invoices()}, q))
+	return ok(invoice.Compare(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.InvoiceFeed()}, q))
 }
 
 // wants compares the customer's lines, oldest first, with texts that they must contain.

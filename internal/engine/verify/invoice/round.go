@@ -142,18 +142,12 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	spendErr := r.spend(ctx)
 	if ctx.Err() != nil { // the next relay continues at once
 		endErr := taken.End(ctx, 0, "")
-		if err != nil {
-			return Outcome{}, err
-		}
-		return Outcome{}, endErr
+		return Outcome{}, cmp.Or(err, endErr)
 	}
 	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
 	if errors.Is(err, errPaused) {
 		endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
-		if spendErr != nil {
-			return out, spendErr
-		}
-		return out, endErr
+		return out, cmp.Or(spendErr, endErr)
 	}
 	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
 	out.Failure = r.failure()
@@ -164,16 +158,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
 	r.tell(ctx, out.Problem)
 	_, _ = audit.NoteRound(ctx, k.DB, "invoices/"+k.Lane, out.Problem != "") // endErr says if the database fails
-	if err != nil {
-		return out, err
-	}
-	if spendErr != nil {
-		return out, spendErr
-	}
-	if confirmErr != nil {
-		return out, confirmErr
-	}
-	return out, endErr
+	return out, cmp.Or(err, spendErr, confirmErr, endErr)
 }
 
 // prepare readies a round that has taken the turn, and has the progress of the one before it.

@@ -12,11 +12,6 @@ import (
 
 // A deleted customer whose usage goes on is a mistake like a forgotten subscription, and is searched for in the same way.
 
-const hurryAnywaySQL = `
-UPDATE weir.reconcilers
-   SET invoices_next_at = now()
- WHERE exporter = $1 AND invoices_next_at > now() + $2::interval`
-
 // Hurry makes a lane's next round due, unless one is under way or about to begin. Call it when Keeper.Deletions has news.
 func Hurry(ctx context.Context, db scope.DB, lane string) error {
 	_, err := db.Exec(ctx, hurryAnywaySQL, lane, lease)

@@ -84,13 +84,7 @@ func (r *round) compareNews(ctx context.Context) error {
 		}
 		return failed
 	}
-	if feed, follows := r.feed.(feeds.Follower); follows {
-		unread = feed.Follow(ctx, &r.Position, r.now, r.budget, take)
-	} else {
-		var lines []feeds.Line
-		lines, unread = r.feed.News(ctx, &r.Position, r.now, r.budget)
-		news = verdict.NewResults(lines, names, nil, "")
-	}
+	unread = r.feed.Follow(ctx, &r.Position, r.now, r.budget, take)
 	if failed != nil {
 		return failed
 	}
@@ -209,7 +203,7 @@ func (r *round) onlyRenewed(news, stored []verdict.Result) map[string]bool {
 }
 
 // byAge groups customers by the age of their oldest line, so that one old line doesn't have everybody's old items read.
-// No group has more than CustomersAtOnce, even if a Feed returns all its news at once.
+// No group has more than CustomersAtOnce.
 func byAge(lines []verdict.Result, now time.Time) map[string][]verdict.Result {
 	ages := map[string]int{}
 	for i := range lines {

@@ -133,7 +133,7 @@ func (r *round) spend(ctx context.Context) error {
 }
 
 func (r *round) surveyor() *gaps.Surveyor {
-	return gaps.NewSurveyor(&r.config, &r.Progress, r.feed, r.budget, r.now, r.whoPays)
+	return gaps.NewSurveyor(&r.config, &r.Progress, r.budget, r.now, r.whoPays)
 }
 
 func (r *round) planner() *debts.Planner { return &debts.Planner{Surveyor: r.surveyor()} }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
@@ -25,7 +26,7 @@ func (u Unsettled) Parts(database string, meterOf func(string) string, earlier, 
 			meter := meterOf(l.Meter)
 			lacks := b.lacks
 			for _, c := range l.Causes {
-				amount := overlap(lacks, c.Quantity.Neg())
+				amount := settle.Common(lacks, c.Quantity.Neg())
 				if !inOtherQueue(c, database) {
 					taken := listed.take(meter, c.Code, l.Line, amount)
 					onHold := held.take(meter, c.Code, l.Line, amount.Sub(taken))
@@ -81,20 +82,9 @@ func listedIn(parts []unbilled.Part) listedUsage {
 func (u listedUsage) take(meter string, cause verdict.Code, l feeds.Line, most decimal.Decimal) (taken decimal.Decimal) {
 	for _, customer := range slices.Concat([]string{l.Customer}, l.Aliases, []string{""}) {
 		key := listedKey{meter: meter, cause: cause, customer: customer}
-		amount := overlap(u[key], most.Sub(taken))
+		amount := settle.Common(u[key], most.Sub(taken))
 		u[key] = u[key].Sub(amount)
 		taken = taken.Add(amount)
 	}
 	return taken
-}
-
-// overlap returns the amount that is nearer to 0, or 0 if one is usage and the other a refund.
-func overlap(a, b decimal.Decimal) decimal.Decimal {
-	if a.Sign() != b.Sign() {
-		return decimal.Zero
-	}
-	if a.IsNegative() {
-		return decimal.Max(a, b)
-	}
-	return decimal.Min(a, b)
 }

@@ -27,17 +27,8 @@ const (
 	failuresAtOnce = 10 // after so many, the cause is hardly one invoice's
 )
 
-// News implements feeds.Feed.
-func (r *invoices) News(ctx context.Context, p *feeds.Position, now time.Time, b *feeds.Budget) (lines []feeds.Line, err error) {
-	err = r.Follow(ctx, p, now, b, func(more []feeds.Line) error {
-		lines = append(lines, more...)
-		return nil
-	})
-	return lines, err
-}
-
-// Follow is News, but passes on the lines of each invoice once p has it as done. Stripe lists invoices by their
-// creation only, so drafts are followed by id.
+// Follow implements feeds.Feed. It passes on the lines of each invoice once p has it as done. Stripe lists invoices
+// by their creation only, so drafts are followed by id.
 func (r *invoices) Follow(ctx context.Context, p *feeds.Position, now time.Time, b *feeds.Budget,
 	pass func([]feeds.Line) error) (err error) {
 	if len(p.Prices) < pricesKept {

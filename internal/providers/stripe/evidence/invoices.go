@@ -18,11 +18,8 @@ import (
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
 
-// Invoices returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
+// InvoiceFeed returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
 // one for each comparison. It isn't safe for concurrent use.
-func (r *Records) Invoices() feeds.Provider { return r.InvoiceFeed() }
-
-// InvoiceFeed is like Invoices, for those who follow the account's invoices.
 func (r *Records) InvoiceFeed() feeds.Feed {
 	return &invoices{
 		Records: r, prices: map[string]feeds.Price{}, subscriptions: map[string]*sdk.Subscription{},

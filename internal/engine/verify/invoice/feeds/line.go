@@ -25,51 +25,58 @@ type Line struct {
 	// ReplacedBy is the invoice that has counted the usage again, if the line's is void.
 	ReplacedBy string `json:"replaced_by,omitempty"`
 
-	Item      string `json:"-"` // the provider's name for what the line bills, if it has one
-	MeterID   string `json:"-"` // as in reconcile.Meter; "" if it is unknown
-	Truncated bool   `json:"-"` // Quantity has lost its fraction
-	DivideBy  int64  `json:"-"` // if it is above 1, Quantity may have been divided by it, and rounded
-	RoundUp   bool   `json:"-"`
+	Details `json:"-"`
+}
+
+// Details is what weir keeps of a line, and doesn't show.
+type Details struct {
+	Item      string `json:"Item"`      // the provider's name for what the line bills, if it has one
+	MeterID   string `json:"MeterID"`   // as in reconcile.Meter; "" if it is unknown
+	Truncated bool   `json:"Truncated"` // Quantity has lost its fraction
+	DivideBy  int64  `json:"DivideBy"`  // if it is above 1, Quantity may have been divided by it, and rounded
+	RoundUp   bool   `json:"RoundUp"`
 	// Unless both are 0, Quantity stands for any usage between Quantity - Less and Quantity + More, exclusively.
-	Less, More decimal.Decimal `json:"-"`
+	Less decimal.Decimal `json:"Less,omitzero"`
+	More decimal.Decimal `json:"More,omitzero"`
 	// Roundings is how many parts of Quantity the provider may have rounded, each by itself.
-	Roundings int `json:"-"`
+	Roundings int `json:"Roundings,omitempty"`
 
 	// The provider fixed the quantity at one of these times, which may be the same.
-	Drafted, Fixed time.Time `json:"-"`
+	Drafted time.Time `json:"Drafted"`
+	Fixed   time.Time `json:"Fixed"`
 	// Estimated means that Fixed is only the usual time, so the line may have any usage that was ever sent.
-	Estimated bool `json:"-"`
+	Estimated bool `json:"Estimated,omitempty"`
 	// InvoiceStart is where the period of the whole invoice begins. It is before Start if the price began later.
-	InvoiceStart time.Time `json:"-"`
+	InvoiceStart time.Time `json:"InvoiceStart"`
 	// Sharp means that the provider cuts usage exactly at Start and End.
-	Sharp bool `json:"-"`
+	Sharp bool `json:"Sharp,omitempty"`
 	// Total means that Quantity is known to cover the whole period, whatever earlier invoices have billed.
-	Total bool `json:"-"`
+	Total bool `json:"Total"`
 
 	// Skip is why the line can't be compared, or "".
-	Skip string `json:"-"`
+	Skip string `json:"Skip"`
 	// Doubt is why a difference that the items don't explain proves nothing, or "".
-	Doubt string `json:"-"`
+	Doubt string `json:"Doubt"`
 	// Credited means that the invoice has credit notes.
-	Credited bool `json:"-"`
+	Credited bool `json:"Credited"`
 	// NoCarry is why usage that missed the line can't be carried forward, or "".
-	NoCarry string `json:"-"`
+	NoCarry string `json:"NoCarry,omitempty"`
 	// Unbillable means that the invoice isn't charged, as while another system still bills the customer.
-	Unbillable bool `json:"-"`
+	Unbillable bool `json:"Unbillable,omitempty"`
 	// Interim means that the line's period goes on, so only a later line accounts for its usage.
-	Interim bool `json:"-"`
+	Interim bool `json:"Interim,omitempty"`
 	// Bare means that it is an invoice item of the subscription that doesn't show its meter or period. It is skipped,
 	// but may bill the usage of a removed price.
-	Bare bool `json:"-"`
+	Bare bool `json:"Bare,omitempty"`
 	// Void means that the invoice was meant to be paid, and was voided without a replacement. Set Skip too.
 	// A line of 400 then becomes a debt of 400, if its meter has a standing policy.
-	Void bool `json:"-"`
+	Void bool `json:"Void,omitempty"`
 	// Forgiven means that the invoice was never meant to be paid, as when paused collection voids
 	// it or marks it uncollectible. If it is void, set Skip too, but not Void. The line's own usage
 	// is no debt, but what was carried to it is.
-	Forgiven bool `json:"-"`
+	Forgiven bool `json:"Forgiven,omitempty"`
 	// Costless means that its price is 0.
-	Costless bool `json:"-"`
+	Costless bool `json:"Costless,omitempty"`
 }
 
 // Names returns all names by which items may mean the line's customer.

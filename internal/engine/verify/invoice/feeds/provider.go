@@ -4,15 +4,21 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/settle"
 )
 
-// Provider reads a provider's invoices. It calls Budget.Spend before each request.
+// Provider reads a provider's invoices and prices. It calls Budget.Spend before each request.
 type Provider interface {
 	// Lines returns the metered lines of the finalized invoices that the query selects. With an error, it also returns
 	// the lines that it has read.
 	Lines(ctx context.Context, q Query, b *Budget) ([]Line, error)
 	// Terms returns why a line may differ on purpose. It is called only for lines that seem to be wrong.
 	Terms(ctx context.Context, l *Line, b *Budget) (Terms, error)
+	// OwnLine returns the line that has billed a term, or would have.
+	OwnLine(ctx context.Context, l *Line, t settle.Term, b *Budget) (settle.Line, error)
+	// OpenLine returns the line that bills usage at t.End. If it can't tell the quantity, it sets t.Price.
+	OpenLine(ctx context.Context, customer string, t *settle.Term, b *Budget) (settle.Line, error)
 }
 
 // Lag is how long a provider may take to process an event, plus a margin for the clocks.
@@ -51,9 +57,9 @@ func (b *Budget) Spend() error {
 // Feed is a Provider that can be followed.
 type Feed interface {
 	Provider
-	// News returns the metered lines of the invoices that were finalized since p, and moves p on. With an error, it
-	// returns the lines of the invoices that it has read completely, and p stands after those.
-	News(ctx context.Context, p *Position, now time.Time, b *Budget) ([]Line, error)
+	// Follow reads the invoices that were finalized since p. Whenever it has moved p on, it calls take with the metered
+	// lines that it has passed. An error of take ends it.
+	Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) error
 	// Subscriptions returns the subscriptions of a customer, or of all if it is "", including those that have ended.
 	Subscriptions(ctx context.Context, customer string, b *Budget) ([]Subscription, error)
 }

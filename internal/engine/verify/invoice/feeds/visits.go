@@ -57,24 +57,15 @@ type Visitor struct {
 	Accounts
 	Interval time.Duration        // between rounds
 	Watched  map[string]time.Time // the customers who are visited daily, and from when on
-	// OnChange, if set, is called for a customer whose subscriptions differ from those of the last visit.
+	// OnChange is called for a customer whose subscriptions differ from those of the last visit.
 	OnChange func(customer string)
-	// Carried, if set, returns a customer's invoices from which usage was carried.
+	// Carried returns a customer's invoices from which usage was carried.
 	Carried func(ctx context.Context, customer string) (CarriedInvoices, error)
 
 	position *Position
 }
 
-// News implements Feed. It also returns the other recent lines of a customer who has a new or changed one.
-func (v *Visitor) News(ctx context.Context, p *Position, now time.Time, b *Budget) (lines []Line, err error) {
-	err = v.Follow(ctx, p, now, b, func(more []Line) error {
-		lines = append(lines, more...)
-		return nil
-	})
-	return lines, err
-}
-
-// Follow implements Follower.
+// Follow implements Feed. It also passes on the other recent lines of a customer who has a new or changed one.
 func (v *Visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Budget, take func([]Line) error) (err error) {
 	v.position = p
 	due := v.due(now, b)
@@ -87,12 +78,9 @@ func (v *Visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 		}
 		since := ledger.Later(p.Since, cmp.Or(was.Read, now).Add(-LookBack))
 		since = ledger.Earlier(since, cmp.Or(v.Watched[id], since))
-		var carried CarriedInvoices
-		if v.Carried != nil {
-			var err error
-			if carried, err = v.Carried(ctx, id); err != nil {
-				return err
-			}
+		carried, unread := v.Carried(ctx, id)
+		if unread != nil {
+			return unread
 		}
 		a, failed := carried.read(ctx, v.Accounts, id, since, b)
 		if failed == nil {
@@ -131,7 +119,7 @@ func (v *Visitor) Follow(ctx context.Context, p *Position, now time.Time, b *Bud
 // reportChange calls OnChange if a visit has found other subscriptions than the one before it. Such a provider has no
 // events that would tell of a cancellation or a new contract.
 func (v *Visitor) reportChange(customer string, before *Visit) {
-	if v.OnChange == nil || before == nil || before.Read.IsZero() {
+	if before == nil || before.Read.IsZero() {
 		return
 	}
 	// The earlier visit was stored as JSON. Texts and times can't fail to be encoded.

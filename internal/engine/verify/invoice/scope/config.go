@@ -33,7 +33,7 @@ type Config struct {
 	// Records tell what an item counts for, and which meters there are.
 	Records reconcile.Records
 	// Provider reads the invoices of the same account.
-	Provider feeds.Provider
+	Provider feeds.Feed
 	// WriteOffUpTo has the meters with a standing policy, by event name, and the most that it writes off for a line.
 	WriteOffUpTo map[string]decimal.Decimal
 }

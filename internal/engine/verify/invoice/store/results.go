@@ -39,17 +39,15 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10::text::jsonb, $11::text::jsonb, 
    AND (excluded.facts ? 'Why' OR (l.facts -> 'Twins' <@ to_jsonb($19::text[])) IS NOT FALSE)
    AND NOT $13`
 
-// Keep completes the results of a comparison, and stores them.
-func Keep(ctx context.Context, c *scope.Config, lines []verdict.Result, read *events.Progress) error {
-	completed, err := completeAll(ctx, c, lines, read.Covered())
-	if err != nil {
-		return err
+// Keep completes the results of a comparison, and stores them with what other databases have written off.
+func Keep(ctx context.Context, c *scope.Config, lines []verdict.Result, read *events.Progress) (err error) {
+	lines = slices.Clone(lines) // the caller's don't get the facts that only settling needs
+	for i := range lines {
+		lines[i].Complete()
+		if err := notePricing(ctx, c, &lines[i], read.Covered()); err != nil {
+			return err
+		}
 	}
-	return write(ctx, c, completed)
-}
-
-// write writes results as they are, with what other databases have written off.
-func write(ctx context.Context, c *scope.Config, lines []verdict.Result) (err error) {
 	var waivers []map[[3]string]verdict.Waiver
 	if c.Several() {
 		if waivers, err = readWaivers(ctx, c, verdict.CustomersOf(lines)); err != nil {
@@ -148,20 +146,6 @@ func encode(r *verdict.Result) (result, facts string, err error) {
 	}
 	factsJSON, err := json.Marshal(r.Facts)
 	return string(resultJSON), string(factsJSON), err
-}
-
-// completeAll returns a copy of some results with the facts that only settling needs. The provider's events are known for
-// some time.
-func completeAll(ctx context.Context, c *scope.Config, lines []verdict.Result, known settle.Span) ([]verdict.Result, error) {
-	lines = slices.Clone(lines)
-	for i := range lines {
-		r := &lines[i]
-		r.Complete()
-		if err := notePricing(ctx, c, r, known); err != nil {
-			return nil, err
-		}
-	}
-	return lines, nil
 }
 
 // notePricing notes whether a line that differs shows some time in which its meter had another price, or none.

@@ -78,30 +78,7 @@ type LineFacts struct {
 	Notes        []string        `json:"Notes"`
 	Aliases      []string        `json:"Aliases,omitempty"`
 	ReplacedBy   string          `json:"ReplacedBy,omitempty"`
-	Item         string          `json:"Item"`
-	MeterID      string          `json:"MeterID"`
-	Truncated    bool            `json:"Truncated"`
-	DivideBy     int64           `json:"DivideBy"`
-	RoundUp      bool            `json:"RoundUp"`
-	Less         decimal.Decimal `json:"Less,omitzero"`
-	More         decimal.Decimal `json:"More,omitzero"`
-	Roundings    int             `json:"Roundings,omitempty"`
-	Drafted      time.Time       `json:"Drafted"`
-	Fixed        time.Time       `json:"Fixed"`
-	Estimated    bool            `json:"Estimated,omitempty"`
-	InvoiceStart time.Time       `json:"InvoiceStart"`
-	Sharp        bool            `json:"Sharp,omitempty"`
-	Total        bool            `json:"Total"`
-	Skip         string          `json:"Skip"`
-	Doubt        string          `json:"Doubt"`
-	Credited     bool            `json:"Credited"`
-	NoCarry      string          `json:"NoCarry,omitempty"`
-	Unbillable   bool            `json:"Unbillable,omitempty"`
-	Interim      bool            `json:"Interim,omitempty"`
-	Bare         bool            `json:"Bare,omitempty"`
-	Void         bool            `json:"Void,omitempty"`
-	Forgiven     bool            `json:"Forgiven,omitempty"`
-	Costless     bool            `json:"Costless,omitempty"`
+	feeds.Details
 }
 
 // offer notes where an item of the line is, and proposes it as the model for those that carry usage forward.

@@ -133,7 +133,7 @@ func (p *Planner) correctedLine(ctx context.Context, s *store.Stored) (settle.Qu
 
 // pendingItem returns whether an invoice item that may bill a gap waits for its subscription's next invoice.
 func (p *Planner) pendingItem(ctx context.Context, s *store.Stored, d *settle.Debt) (settle.ItemState, error) {
-	feed, lists := p.Feed.(feeds.UpdateFeed)
+	feed, lists := p.Provider.(feeds.UpdateFeed)
 	goesOn := slices.ContainsFunc(p.Subscriptions[s.Customer], func(sub feeds.Subscription) bool {
 		return sub.ID == d.Subscription && sub.Ended.IsZero()
 	})

@@ -3,7 +3,6 @@ package debts
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/settle"
@@ -12,29 +11,23 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
-// quote reads a line. An error that would recur isn't returned, but noted in the quote.
-func (p *Planner) quote(read func(feeds.PriceReader) (settle.Line, error)) (q settle.Quote, err error) {
-	reader, err := feeds.PricesOf(p.Feed)
-	if err == nil {
-		q.Line, err = read(reader)
-	}
+// quoteOf takes the result of reading a line. An error that would recur isn't returned, but noted in the quote.
+func quoteOf(line settle.Line, err error) (settle.Quote, error) {
 	switch {
 	case errors.Is(err, feeds.ErrPermission):
 		return settle.Quote{Unknown: err.Error(), Denied: true}, nil
 	case errors.Is(err, settle.ErrUnclear):
 		return settle.Quote{Unknown: err.Error()}, nil
 	}
-	return q, err
+	return settle.Quote{Line: line}, err
 }
 
 // ownLine returns the line that would have billed a debt.
 func (p *Planner) ownLine(ctx context.Context, s *store.Stored, d *settle.Debt) (settle.Quote, error) {
-	return p.quote(func(reader feeds.PriceReader) (settle.Line, error) {
-		if !d.Cause.Rule().Priced || d.Subscription == "" || s.Facts.Divided || s.Facts.Repriced {
-			return settle.Line{}, fmt.Errorf("%w: the provider doesn't show its price", settle.ErrUnclear)
-		}
-		return reader.OwnLine(ctx, (*feeds.Line)(&s.Facts.Line), d.Term, p.Budget)
-	})
+	if !d.Cause.Rule().Priced || d.Subscription == "" || s.Facts.Divided || s.Facts.Repriced {
+		return settle.Quote{Unknown: settle.ErrUnclear.Error() + ": the provider doesn't show its price"}, nil
+	}
+	return quoteOf(p.Provider.OwnLine(ctx, (*feeds.Line)(&s.Facts.Line), d.Term, p.Budget))
 }
 
 // openLine returns the line that would bill a line's usage now.
@@ -58,9 +51,7 @@ func (p *Planner) quoteOpen(ctx context.Context, s *store.Stored, open *settle.O
 	}
 	term := open.Term
 	term.Price = ""
-	open.Quote, err = p.quote(func(reader feeds.PriceReader) (settle.Line, error) {
-		return reader.OpenLine(ctx, s.Customer, &term, p.Budget)
-	})
+	open.Quote, err = quoteOf(p.Provider.OpenLine(ctx, s.Customer, &term, p.Budget))
 	if err != nil {
 		return err
 	}

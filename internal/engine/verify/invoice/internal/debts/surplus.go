@@ -20,7 +20,7 @@ import (
 // HasSurplus reports whether the provider has surely counted more for a line's account since some time than weir can
 // explain. It returns false if the provider doesn't tell, or the key may not ask.
 func (p *Planner) HasSurplus(ctx context.Context, s *store.Stored, since time.Time) (bool, error) {
-	reader, tells := p.Feed.(feeds.TotalReader)
+	reader, tells := p.Provider.(feeds.TotalReader)
 	in := feeds.Span{Start: since.Truncate(time.Minute), End: p.Now.Truncate(time.Minute).Add(time.Minute)}
 	if !tells || s.Facts.Formula == ledger.Last || !in.Start.Before(in.End) {
 		return false, nil

@@ -174,8 +174,7 @@ func (c *Surveyor) noteUnsure(s *survey) {
 // leaveOutClocks takes the customers on a test clock out of a survey, since neither their subscriptions nor their
 // invoices are listed with the others. It asks about each customer who is about to be named for the lack of one.
 func (c *Surveyor) leaveOutClocks(ctx context.Context, s *survey) {
-	feed, follows := c.Provider.(feeds.Feed)
-	if c.Probes == nil || !follows {
+	if c.Probes == nil {
 		return
 	}
 	suspects := map[string]bool{}
@@ -186,7 +185,7 @@ func (c *Surveyor) leaveOutClocks(ctx context.Context, s *survey) {
 		}
 	}
 	for customer := range suspects {
-		if found, _ := feed.Subscriptions(ctx, customer, c.Probes); found != nil { // in doubt, the usage is named
+		if found, _ := c.Provider.Subscriptions(ctx, customer, c.Probes); found != nil { // in doubt, the usage is named
 			delete(s.stored, customer)
 			maps.DeleteFunc(s.accounts, func(a verdict.Account, _ *surveyed) bool { return a.Customer == customer })
 		}

@@ -24,7 +24,6 @@ import (
 type Surveyor struct {
 	*scope.Config
 	*progress.Progress
-	Feed          feeds.Feed
 	Budget        *feeds.Budget
 	Now           time.Time                       // the database's
 	Subscriptions map[string][]feeds.Subscription // by customer, of those that it is asked about
@@ -35,16 +34,16 @@ type Surveyor struct {
 }
 
 // NewSurveyor returns one that knows no subscription yet. whoPays is a result of PayersOnce.
-func NewSurveyor(c *scope.Config, p *progress.Progress, feed feeds.Feed, b *feeds.Budget, now time.Time, whoPays func() (Payers, error)) *Surveyor {
+func NewSurveyor(c *scope.Config, p *progress.Progress, b *feeds.Budget, now time.Time, whoPays func() (Payers, error)) *Surveyor {
 	return &Surveyor{
-		Config: c, Progress: p, Feed: feed, Budget: b, Now: now, whoPays: whoPays,
+		Config: c, Progress: p, Budget: b, Now: now, whoPays: whoPays,
 		Subscriptions: map[string][]feeds.Subscription{},
 	}
 }
 
 // Ask reads a customer's subscriptions.
 func (c *Surveyor) Ask(ctx context.Context, customer string) (err error) {
-	c.Subscriptions[customer], err = c.Feed.Subscriptions(ctx, customer, c.Budget)
+	c.Subscriptions[customer], err = c.Provider.Subscriptions(ctx, customer, c.Budget)
 	return err
 }
 

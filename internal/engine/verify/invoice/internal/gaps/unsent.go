@@ -85,7 +85,6 @@ func (c *Surveyor) presentPlan(customer string) (ledger.Plan, bool) {
 // customer. A plan that costs nothing is read once, however many customers have it.
 func (c *Surveyor) wouldCost(ctx context.Context, listed map[string][]feeds.Subscription, now time.Time,
 ) func(ledger.Unclaimed) bool {
-	reader, unreadable := feeds.PricesOf(c.Feed)
 	meters, _ := c.Records.MetersByEvent(ctx) // the round has read them
 	plans := map[string]settle.Line{}
 	return func(u ledger.Unclaimed) bool {
@@ -93,11 +92,11 @@ func (c *Surveyor) wouldCost(ctx context.Context, listed map[string][]feeds.Subs
 			l.Quantity = u.Sent
 			return l.Adds(u.Amount).IsPositive()
 		}
-		if plan := plans[u.Price]; unreadable != nil || u.Price != "" && plan.Tiers != nil && !costs(plan) {
+		if plan := plans[u.Price]; u.Price != "" && plan.Tiers != nil && !costs(plan) {
 			return false
 		}
 		if listed[u.Customer] == nil { // the next sweep tries again
-			listed[u.Customer], _ = c.Feed.Subscriptions(ctx, u.Customer, c.Budget)
+			listed[u.Customer], _ = c.Provider.Subscriptions(ctx, u.Customer, c.Budget)
 		}
 		return slices.ContainsFunc(listed[u.Customer], func(s feeds.Subscription) bool {
 			if !s.Charges(u.Since) || !s.Charges(now) {
@@ -105,7 +104,7 @@ func (c *Surveyor) wouldCost(ctx context.Context, listed map[string][]feeds.Subs
 			}
 			meter := cmp.Or(meters[u.MeterID].ID, u.MeterID) // a contract's periods name the event
 			term := settle.Term{Subscription: s.ID, Meter: meter, End: now}
-			open, err := reader.OpenLine(ctx, s.Customer, &term, c.Budget)
+			open, err := c.Provider.OpenLine(ctx, s.Customer, &term, c.Budget)
 			plans[term.Price] = settle.Line{Price: open.Price}
 			open.Off = open.MostOff
 			return err == nil && costs(open)
