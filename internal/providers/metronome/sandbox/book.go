@@ -75,7 +75,7 @@ func (s *Sandbox) drafts() (all []Invoice) {
 		}
 		for ; !from.After(s.Now()) && (c.To.IsZero() || from.Before(c.To)); from = c.end(from) {
 			all = append(all, Invoice{
-				ID: UUID("invoice", i, from.Unix()), Type: "USAGE", Status: "DRAFT", Customer: c.Customer, Contract: UUID("contract", i),
+				ID: UUID("invoice", i, from.Unix()), Type: "USAGE", Status: "DRAFT", Customer: c.Customer, Contract: c.id,
 				From: from, To: c.end(from), Issued: c.end(from), contract: c, Billable: c.billable(from),
 			})
 		}

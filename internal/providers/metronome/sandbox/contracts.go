@@ -25,6 +25,7 @@ type Contract struct {
 	// Billable is when another system stops billing. The invoices of periods that begin earlier are unbillable.
 	Billable time.Time `json:"-"`
 
+	id       string
 	created  time.Time
 	archived bool
 }
@@ -88,34 +89,30 @@ func (s *Sandbox) AddContract(c Contract) string {
 	c.Schedule.Day = ""
 	b := s.book()
 	defer b.Unlock()
+	c.id = UUID("contract", len(b.contracts))
 	b.contracts = append(b.contracts, &c)
-	return UUID("contract", len(b.contracts)-1)
+	return c.id
+}
+
+func (s *Sandbox) changeContract(id string, change func(*Contract)) error {
+	b := s.book()
+	defer b.Unlock()
+	i := slices.IndexFunc(b.contracts, func(c *Contract) bool { return c.id == id })
+	if i < 0 {
+		return Errorf(http.StatusNotFound, "there is no such contract")
+	}
+	change(b.contracts[i])
+	return nil
 }
 
 // EndContract sets when a contract ends. Finalized invoices stay as they are.
 func (s *Sandbox) EndContract(id string, at time.Time) error {
-	b := s.book()
-	defer b.Unlock()
-	for i, c := range b.contracts {
-		if UUID("contract", i) == id {
-			c.To = at.UTC()
-			return nil
-		}
-	}
-	return Errorf(http.StatusNotFound, "there is no such contract")
+	return s.changeContract(id, func(c *Contract) { c.To = at.UTC() })
 }
 
 // ArchiveContract removes a contract from its customer, with its draft invoices. Finalized invoices stay as they are.
 func (s *Sandbox) ArchiveContract(id string) error {
-	b := s.book()
-	defer b.Unlock()
-	for i, c := range b.contracts {
-		if UUID("contract", i) == id {
-			c.archived = true
-			return nil
-		}
-	}
-	return Errorf(http.StatusNotFound, "there is no such contract")
+	return s.changeContract(id, func(c *Contract) { c.archived = true })
 }
 
 func (s *Sandbox) createContract(r *http.Request) (any, error) {
@@ -169,9 +166,9 @@ func (s *Sandbox) listContracts(r *http.Request) (any, error) {
 	b := s.book()
 	defer b.Unlock()
 	all := []listed{}
-	for i, c := range b.contracts {
+	for _, c := range b.contracts {
 		if c.Customer == in.Customer && !c.archived {
-			shown := listed{ID: UUID("contract", i), Contract: *c, Filters: []UsageFilter{}}
+			shown := listed{ID: c.id, Contract: *c, Filters: []UsageFilter{}}
 			if c.Filter != nil {
 				shown.Filters = append(shown.Filters, *c.Filter)
 				shown.Filters[0].From = cmp.Or(c.Filter.From, c.From)

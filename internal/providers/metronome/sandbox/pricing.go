@@ -150,8 +150,8 @@ func (s *Sandbox) listRates(r *http.Request) (any, error) {
 	b := s.book()
 	defer b.Unlock()
 	card := ""
-	for i, c := range b.contracts {
-		if UUID("contract", i) == in.Contract && c.Customer == in.Customer {
+	for _, c := range b.contracts {
+		if c.id == in.Contract && c.Customer == in.Customer {
 			card = c.Card
 		}
 	}

@@ -33,10 +33,7 @@ func (a *Account) Check(ctx context.Context) ([]Issue, error) {
 func (a *Account) trySending(ctx context.Context) error {
 	ctx, cancel := a.api.Bound(ctx)
 	defer cancel()
-	if err := a.api.SendNothing(ctx); err != nil {
-		return api.ReadError("try to send", err)
-	}
-	return nil
+	return api.ReadError("try to send", a.api.SendNothing(ctx))
 }
 
 // Halt returns the problem of the account for which no event may be sent, as of the latest inspection, or nil.

@@ -35,8 +35,6 @@ func (a *Account) DeactivateMeter(ctx context.Context, id string) error {
 	defer cancel()
 	params := &sdk.BillingMeterDeactivateParams{}
 	a.api.SetAccount(params)
-	if _, err := a.api.V1BillingMeters.Deactivate(ctx, id, params); err != nil {
-		return api.ReadError("deactivate meter "+id, err)
-	}
-	return nil
+	_, err := a.api.V1BillingMeters.Deactivate(ctx, id, params)
+	return api.ReadError("deactivate meter "+id, err)
 }

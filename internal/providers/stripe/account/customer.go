@@ -50,9 +50,6 @@ func (a *Account) DeleteCustomer(ctx context.Context, id string) error {
 	params := &sdk.CustomerDeleteParams{}
 	a.api.SetAccount(params)
 	_, err := a.api.V1Customers.Delete(ctx, id, params)
-	if err == nil {
-		return nil
-	}
 	err = api.ReadError("delete customer "+id, err)
 	if api.Refused(err, http.StatusNotFound) {
 		return nil

@@ -93,10 +93,7 @@ func (c *Client) GetV2(ctx context.Context, step, path string, into sdk.LastResp
 	if err != nil && call.Status >= 400 {
 		return fmt.Errorf("%s: %w", step, &RefusedError{call.Status, sanitize.Detail(err.Error())})
 	}
-	if err != nil {
-		return ReadError(step, err)
-	}
-	return nil
+	return ReadError(step, err)
 }
 
 // rotated sets the current key in each call: the SDK's client always uses its first one.

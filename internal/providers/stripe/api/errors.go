@@ -34,8 +34,11 @@ func (err *RefusedError) Credentials() bool {
 }
 
 // ReadError wraps an error of a read: a *RefusedError if Stripe responded. The SDK's own text would be the whole
-// response as JSON.
+// response as JSON. It returns nil for nil.
 func ReadError(step string, err error) error {
+	if err == nil {
+		return nil
+	}
 	if refusal, ok := errors.AsType[*sdk.Error](err); ok {
 		return fmt.Errorf("%s: %w", step, &RefusedError{refusal.HTTPStatusCode, sanitize.Detail(refusal.Msg)})
 	}

@@ -73,20 +73,11 @@ func (r *Records) inquire(ctx context.Context, id string, now time.Time, list, s
 }
 
 func (r *Records) listDeletions(ctx context.Context, spend func() error) error {
-	type event struct {
-		ID      string `json:"id"`
-		Created int64  `json:"created"`
-		Data    struct {
-			Object struct {
-				ID string `json:"id"`
-			} `json:"object"`
-		} `json:"data"`
-	}
 	for after := ""; ; {
 		if err := spend(); err != nil {
 			return err
 		}
-		list, err := page[event](ctx, r, "/v1/events", url.Values{"type": {"customer.deleted"}}, after)
+		list, err := page[eventJSON](ctx, r, "/v1/events", url.Values{"type": {"customer.deleted"}}, after)
 		if api.Refused(err, http.StatusForbidden) {
 			return nil
 		}

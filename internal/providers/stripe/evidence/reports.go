@@ -33,40 +33,33 @@ const (
 	NoMeterType     = "v1.billing.meter.no_meter_found"
 )
 
-// ThinEvent is what a webhook brings: it says that something happened, not what.
-type ThinEvent struct {
-	ID   string
-	Type string
-	Live bool
-}
-
-// IsReport reports whether the event is an error report.
-func (e ThinEvent) IsReport() bool { return e.Type == ErrorReportType || e.Type == NoMeterType }
+// IsReport reports whether events of a type are error reports.
+func IsReport(eventType string) bool { return eventType == ErrorReportType || eventType == NoMeterType }
 
 // ErrBadSignature means that nothing proves that Stripe sent an event: its signature is missing, wrong, too old, or of
 // the future. Test with errors.Is.
 var ErrBadSignature = errors.New("stripe: bad signature")
 
 // ParseEvent reads the body of a webhook, and checks its signature against the secret of the event destination,
-// whsec_….
-func ParseEvent(body []byte, signature, secret string) (ThinEvent, error) {
+// whsec_…. The event says that something has happened, not what.
+func ParseEvent(body []byte, signature, secret string) (*sdk.ThinEvent, error) {
 	if secret == "" {
-		return ThinEvent{}, errors.New("stripe: read event: no webhook secret is configured")
+		return nil, errors.New("stripe: read event: no webhook secret is configured")
 	}
 	if err := sdk.ValidatePayload(body, signature, secret); err != nil {
-		return ThinEvent{}, fmt.Errorf("%w: %s", ErrBadSignature, sanitize.Detail(err.Error()))
+		return nil, fmt.Errorf("%w: %s", ErrBadSignature, sanitize.Detail(err.Error()))
 	}
 	if signedAhead(signature, time.Now()) {
-		return ThinEvent{}, fmt.Errorf("%w: it is more than %v in the future by this machine's clock", ErrBadSignature, sdk.WebhookDefaultTolerance)
+		return nil, fmt.Errorf("%w: it is more than %v in the future by this machine's clock", ErrBadSignature, sdk.WebhookDefaultTolerance)
 	}
 	var thin sdk.ThinEvent
 	if err := strict.Pick(body, &thin); err != nil {
-		return ThinEvent{}, fmt.Errorf("stripe: read event: %s", sanitize.Detail(err.Error()))
+		return nil, fmt.Errorf("stripe: read event: %s", sanitize.Detail(err.Error()))
 	}
 	if thin.ID == "" || thin.Type == "" {
-		return ThinEvent{}, errors.New("stripe: read event: it has no id or no type")
+		return nil, errors.New("stripe: read event: it has no id or no type")
 	}
-	return ThinEvent{thin.ID, thin.Type, thin.Livemode}, nil
+	return &thin, nil
 }
 
 // signedAhead reports whether a valid signature is further in the future than one may be in the past. The SDK accepts
@@ -125,7 +118,7 @@ func (r *Records) ErrorReports(ctx context.Context, meter, page string) (reports
 	}
 	for i := range body.Data {
 		e := &body.Data[i]
-		if (ThinEvent{e.ID, e.Type, e.Live}).IsReport() && e.ID != "" {
+		if IsReport(e.Type) && e.ID != "" {
 			reports = append(reports, e.report())
 		}
 	}

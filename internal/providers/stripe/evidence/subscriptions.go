@@ -113,14 +113,6 @@ func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error 
 
 // Changes implements periods.Provider.
 func (r subscriptions) Changes(ctx context.Context, since time.Time, after string) (found []periods.Subscription, next string, err error) {
-	type event struct {
-		ID      string `json:"id"`
-		Type    string `json:"type"`
-		Created int64  `json:"created"`
-		Data    struct {
-			Object subscriptionJSON `json:"object"`
-		} `json:"data"`
-	}
 	query := url.Values{"created[gte]": {unix(since)}}
 	for i, change := range []string{"created", "updated", "deleted", "paused", "resumed"} {
 		query.Set(fmt.Sprintf("types[%d]", i), "customer.subscription."+change)
@@ -128,7 +120,7 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 	query.Set("types[5]", "billing.meter.created")
 	query.Set("types[6]", "billing.meter.reactivated")
 	query.Set("types[7]", "customer.deleted")
-	list, err := page[event](ctx, r.Records, "/v1/events", query, after)
+	list, err := page[eventJSON](ctx, r.Records, "/v1/events", query, after)
 	newMeter := false
 	for _, e := range list.Data {
 		if strings.HasPrefix(e.Type, "billing.meter.") {
@@ -150,6 +142,16 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 		_, _ = r.account.Meters(ctx) // if this fails, the hourly listing tells
 	}
 	return found, next, permitted(err, "event_read")
+}
+
+// eventJSON is an event about a subscription. Of any other object, only the id is of use.
+type eventJSON struct {
+	ID      string `json:"id"`
+	Type    string `json:"type"`
+	Created int64  `json:"created"`
+	Data    struct {
+		Object subscriptionJSON `json:"object"`
+	} `json:"data"`
 }
 
 // subscriptionJSON is a subscription. An event keeps the API version of its creation, and before 2025-03-31 the period is

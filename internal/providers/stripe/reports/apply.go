@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/inbox"
 	"github.com/weir-relay/weir/internal/core/fanout"
@@ -27,7 +26,7 @@ import (
 //
 // If the database refuses to reject some items, Apply rejects the others and returns stuckrows.RowErrors. The report then
 // counts as not handled, so that it is applied again.
-func Apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
+func Apply(ctx context.Context, db reconcile.DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
 	var named []machine.Refusal
 	out, err = apply(ctx, db, from, report, log)
 	if !errors.Is(err, errItems) {
@@ -68,28 +67,18 @@ func applyEverywhere(ctx context.Context, all []reconcile.Database, from machine
 }
 
 // orOnly returns all, or else db as the only database.
-func orOnly(all []reconcile.Database, db DB) []reconcile.Database {
+func orOnly(all []reconcile.Database, db reconcile.DB) []reconcile.Database {
 	if len(all) > 0 {
 		return all
 	}
-	return []reconcile.Database{{DB: withoutQueryRow{DB: db}}}
-}
-
-// withoutQueryRow passes a DB to code that never calls QueryRow.
-type withoutQueryRow struct {
-	DB
-	rower
-}
-
-type rower interface {
-	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+	return []reconcile.Database{{DB: db}}
 }
 
 // errItems reports that a statement about the named items has failed.
 var errItems = errors.New("its items")
 
 // apply is Apply in one transaction.
-func apply(ctx context.Context, db DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
+func apply(ctx context.Context, db reconcile.DB, from machine.Destination, report *evidence.ErrorReport, log *slog.Logger) (out Outcome, err error) {
 	lane := from.Exporter
 	err = stuckrows.Try(ctx, db, stuckrows.Patience{Statement: 5 * time.Second, Lock: 2 * time.Second}, func(begun machine.DB) error {
 		tx := begun.(pgx.Tx) // db can begin one
@@ -146,13 +135,6 @@ func apply(ctx context.Context, db DB, from machine.Destination, report *evidenc
 			"meter", report.Meter, "summary", report.Summary, "rejected", out.Rejected, "recorded", out.Reported)
 	}
 	return out, nil
-}
-
-// DB is a *pgxpool.Pool.
-type DB interface {
-	Begin(ctx context.Context) (pgx.Tx, error)
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
-	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
 }
 
 // Outcome is the result of Apply.

@@ -26,7 +26,7 @@ import (
 //
 // weir.polls keeps the order, across restarts and for all relays: the meter that has waited longest comes first.
 type Poller struct {
-	DB DB
+	DB reconcile.DB
 	// Databases are all that bill to the account; a report may name items of any. Defaults to DB alone.
 	Databases []reconcile.Database
 	Lane      string

@@ -69,7 +69,7 @@ func newRig(t *testing.T, cfg sandbox.Config) *rig {
 	}
 	r.exporter = e
 	r.store = machine.NewStore(r.pool, machine.DefaultPolicy())
-	r.handler = Handler(r.pool, []Lane{{"stripe", e, func() string { return secret }}}, quiet)
+	r.handler = HandlerOf(orOnly(nil, r.pool), []Lane{{"stripe", e, func() string { return secret }}}, quiet)
 	return r
 }
 
@@ -338,7 +338,7 @@ func TestNullFields(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := Handler(pgtest.Open(t, db.URL(), machine.SessionParameters()), []Lane{{"stripe", e, func() string { return secret }}}, quiet)
+		h := HandlerOf(orOnly(nil, pgtest.Open(t, db.URL(), machine.SessionParameters())), []Lane{{"stripe", e, func() string { return secret }}}, quiet)
 		thin := `{"id": "evt_1", "type": "v1.billing.meter.error_report_triggered", "created": "2026-01-01T00:00:00Z"}`
 		q := httptest.NewRequest(http.MethodPost, "/webhooks/stripe/stripe", strings.NewReader(thin))
 		q.Header.Set("Stripe-Signature", sign(thin, secret))

@@ -17,13 +17,8 @@ import (
 	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
-// Handler handles Stripe's webhooks: POST /webhooks/stripe/<lane> for each of the lanes.
-func Handler(db DB, lanes []Lane, log *slog.Logger) http.Handler {
-	return HandlerOf(orOnly(nil, db), lanes, log)
-}
-
-// HandlerOf is Handler for several databases that bill to the same accounts. It asks Stripe to send a report again until each
-// database has handled it.
+// HandlerOf handles Stripe's webhooks: POST /webhooks/stripe/<lane> for each of the lanes.
+// It takes all databases that bill to the accounts, and asks Stripe to send a report again until each has handled it.
 func HandlerOf(all []reconcile.Database, lanes []Lane, log *slog.Logger) http.Handler {
 	h := &handler{all: all, lanes: map[string]Lane{}, log: log, slots: make(chan struct{}, atOnce)}
 	for _, l := range lanes {
@@ -94,10 +89,10 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 	if err != nil {
 		return http.StatusBadRequest, err
 	}
-	if !event.IsReport() {
+	if !evidence.IsReport(event.Type) {
 		return 0, nil // the destination sends more kinds of events than necessary
 	}
-	if event.Live != connection.Of(lane.Exporter).Live() {
+	if event.Livemode != connection.Of(lane.Exporter).Live() {
 		h.log.Warn("stripe: error report ignored: its mode isn't the key's", "lane", lane.Name, "event", event.ID)
 		return 0, nil
 	}
