@@ -44,10 +44,14 @@ func DownTo(ctx context.Context, url string, version int64) error {
 
 // toUndo returns the applied migrations after version, the newest first.
 func toUndo(ctx context.Context, s session, version int64) (undone []*goose.Source, _ error) {
-	if ever, err := migrated(ctx, s); !ever {
-		return nil, err
+	var newest int64
+	ever, err := migrated(ctx, s)
+	if ever {
+		newest, err = fetch.Value[int64](ctx, s, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
 	}
-	newest, err := fetch.Value[int64](ctx, s, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
+	if err == nil && version > newest {
+		err = fmt.Errorf("the schema has version %d, so it can't go back to %d: weir migrate status lists the versions", newest, version)
+	}
 	if newest == 0 || err != nil {
 		return nil, err
 	}
