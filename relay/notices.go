@@ -22,8 +22,6 @@ type notices struct {
 	log    *slog.Logger
 	labels codeLabels
 
-	lostUntil func() time.Time // see homewatch.Watch.LostUntil; nil in some tests
-
 	mu        sync.Mutex
 	setbacks  map[setback]*setbacks
 	pauses    map[string]time.Time // when a pause was last logged, by reason
@@ -196,7 +194,7 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		if o := &outcomes[i]; !items[i].FirstAttempt || o.Kind != exporter.Accepted || o.Code != exporter.Duplicate {
 			continue
 		}
-		if n.repeatsLostHistory(&items[i]) {
+		if repeatsLostHistory(&items[i]) {
 			continue
 		}
 		n.elsewhere++
@@ -213,15 +211,25 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 // windowStart finds the beginning of a window in the subject_ref of its items.
 var windowStart = regexp.MustCompile(`/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/`)
 
-// repeatsLostHistory reports whether the item's window had begun when commits were lost. It then gives the identifiers of
-// its lost items to new usage, which the provider's sums correct. A copy that is alive also repeats later windows.
-func (n *notices) repeatsLostHistory(it *machine.Item) bool {
+// lostEchoes is how long after lost commits any identity may come again, as in the part "exposed" of machine/sql/history.sql.
+const lostEchoes = 15 * time.Minute
+
+// repeatsLostHistory reports whether lost commits explain that the provider had an item, which is then in doubt. Right after
+// them, producers enqueue lost rows again. A window that had begun by then gives the identifiers of its lost items to new
+// usage. A copy that is alive also repeats later items and windows.
+func repeatsLostHistory(it *machine.Item) bool {
+	if it.LostUntil.IsZero() {
+		return false
+	}
+	if it.InsertedAt.Before(it.LostUntil.Add(lostEchoes)) && !it.ClearedAt.After(it.InsertedAt) {
+		return true
+	}
 	start := windowStart.FindStringSubmatch(it.SubjectRef)
-	if n.lostUntil == nil || start == nil || it.SubjectKind != windowKind && it.SubjectKind != "window_copy" {
+	if start == nil || it.SubjectKind != windowKind && it.SubjectKind != "window_copy" {
 		return false
 	}
 	began, err := time.Parse(time.RFC3339, start[1])
-	return err == nil && !began.After(n.lostUntil())
+	return err == nil && !began.After(it.LostUntil)
 }
 
 // windowKind is the subject_kind of the items that weir makes from raw usage.

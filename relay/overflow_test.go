@@ -403,7 +403,10 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 	must(backup.Restart(t.Context()))
 	address.Lead(fmt.Sprint("127.0.0.1:", backup.Port()))
 	pool.Reset()
-	pgtest.Eventually(t, time.Minute, func() bool { return r.home.LostUntil().After(lost) })
+	pgtest.Eventually(t, time.Minute, func() bool {
+		store := r.home.Current()
+		return store != nil && store.Home().LostUntil.After(lost)
+	})
 	use(t, pool, "again", 10, "cus_again", "tokens", "1", lost)
 	eventually(t, pool, map[machine.State]int{machine.Accepted: 70})
 	box.streamed(70)

@@ -81,7 +81,6 @@ func New(c Config) (*Relay, error) {
 	shared.attemptsSet = attemptsSet
 	for _, lc := range c.Lanes {
 		observers := newObservers(lc, m, c.Hooks, c.Logger)
-		observers.notices.lostUntil = r.home.LostUntil
 		l, err := newLane(lc, shared, r.store, observers)
 		if err != nil {
 			return nil, fmt.Errorf("relay: lane %s: %w", lc.Name, err)

@@ -15,6 +15,7 @@ const failoverEchoes = monitor.TicketNotice + 5*time.Minute
 
 // noteFailoverEffects makes mere notes of what a recent failover explains. Its own warning or note says what to do.
 func (f *Flow) noteFailoverEffects(all []problem.Case) {
+	f.noteEnqueuedAgain(all)
 	recent := func(p problem.Case) bool {
 		tellsOfOne := p.Is(failover.LostCommits) && p.Needy() || p.Is(deliver.FormerPrimary)
 		return tellsOfOne && p.Since != nil && f.Age(*p.Since) < failoverEchoes
@@ -25,6 +26,25 @@ func (f *Flow) noteFailoverEffects(all []problem.Case) {
 	for i, p := range all {
 		if p.Is(deliver.SlotRecreated, deliver.StaleOutcomes) {
 			all[i] = p.As(problem.Note)
+		}
+	}
+}
+
+// noteEnqueuedAgain tells the other story of repeated identities, while commits may have been lost. A relay recognises a
+// lost row that is back much later only by its payload's time, which a message need not have.
+func (f *Flow) noteEnqueuedAgain(all []problem.Case) {
+	if !slices.ContainsFunc(all, func(p problem.Case) bool { return p.Is(failover.LostCommits) }) {
+		return
+	}
+	for i := range all {
+		p := &all[i]
+		if !p.Is(deliver.SentElsewhere) {
+			continue
+		}
+		p.Fix = "If these are lost rows that you have enqueued again without their original time, the former primary has " +
+			"sent them, and only that first content counts. Otherwise: " + p.Fix
+		if f.types.onlyMessages(p.Lane) {
+			p.Set(problem.Ticket)
 		}
 	}
 }

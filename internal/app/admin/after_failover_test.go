@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,31 @@ func TestAFailoverExplainsANewSlot(t *testing.T) {
 		})
 		if len(o.Needy()) != want || len(o.Needs) != 2 {
 			t.Errorf("%v after a failover, want %d of 2 problems to need a person: %+v", age, want, o.Needs)
+		}
+	}
+}
+
+// A message that is enqueued again long after a failover looks like another database's. Usage has a time that tells.
+func TestLostRowsThatAreBackLate(t *testing.T) {
+	for _, c := range []struct {
+		failover, messages bool
+		want               string
+	}{
+		{false, true, "copy.identities page"},
+		{true, false, "copy.identities page"},
+		{true, true, "copy.identities ticket"},
+	} {
+		o := overviewOf(func(s *situation) {
+			s.safety.Problems = []problem.Case{deliver.SentElsewhere.New("", "").In("eu")}
+			if c.failover {
+				s.safety.Problems = append(s.safety.Problems, problem.Case{Code: "doubt.lost_commits", Severity: problem.Warning})
+			}
+			if c.messages {
+				s.onlyMessages()
+			}
+		})
+		if alarms(o.Needs) != c.want || strings.Contains(o.Needs[0].Fix, "enqueued again") != c.failover {
+			t.Errorf("%+v: got %+v", c, o.Needs)
 		}
 	}
 }

@@ -59,8 +59,6 @@ type Watch struct {
 
 	claimed atomic.Pointer[machine.Item] // the last one with a route
 	witness atomic.Pointer[machine.Item] // what claimed was when a change was first suspected
-
-	lostUntil atomic.Int64 // in Unix seconds: see LostUntil
 }
 
 // New returns a watch that hasn't checked yet. It binds copies of base to the histories that it finds.
@@ -211,15 +209,9 @@ func (h *Watch) check(ctx context.Context) error {
 			return err
 		}
 	}
-	if !at.LostUntil.IsZero() {
-		h.lostUntil.Store(at.LostUntil.Unix())
-	}
 	h.Update(h.base.At(at), status)
 	return nil
 }
-
-// LostUntil returns until when a history whose commits are lost may have sent items. If there was none, that is 1970.
-func (h *Watch) LostUntil() time.Time { return time.Unix(h.lostUntil.Load(), 0) }
 
 // Now checks until it is known whether the relay may send, and returns the store.
 func (h *Watch) Now(ctx context.Context) (*machine.Store, error) {
