@@ -66,6 +66,8 @@ func TestWhomASituationCalls(t *testing.T) {
 		"a long outage":        {"paused.lane page", func(s *situation) { s.outage(schedule.Unreachable, 7*time.Minute) }},
 		"one without items":    {"paused.lane ticket", func(s *situation) { s.outage(schedule.Unreachable, time.Hour); s.lane.Since = nil }},
 		"a refused key":        {"paused.lane page", func(s *situation) { s.outage(schedule.Unauthorized, time.Second) }},
+		"a key fails briefly":  {"", func(s *situation) { s.keyFails(4 * time.Minute) }},
+		"a key keeps failing":  {"delayed.failing page", func(s *situation) { s.keyFails(6 * time.Minute) }},
 		"a backlog":            {"delayed.behind page", func(s *situation) { waits(s, 6*time.Minute) }},
 		"rows wait in a table": {"delayed.behind page", func(s *situation) { s.lane.InTable = &outboxtable.TableLag{Since: *s.ago(time.Hour), Seconds: 3600} }},
 		"a blocked lane":       {"halted.lane page", func(s *situation) { s.lane.HaltedBy = 7; waits(s, time.Hour) }},

@@ -41,6 +41,14 @@ func (s *situation) hang(d time.Duration) {
 	s.sends.Unanswered = *s.ago(d)
 }
 
+// keyFails has one key fail, while the others' items go out.
+func (s *situation) keyFails(d time.Duration) {
+	s.lane.Since = s.ago(d)
+	s.sends.Isolated = 1
+	s.sends.Longest = []schedule.Isolated{{Since: *s.ago(d)}}
+	s.sends.LastSuccess = s.ago(0)
+}
+
 func (s *situation) pause(d time.Duration) {
 	s.lane.Since = s.ago(d)
 	s.lane.PausedBy = &OperatorPause{Pause: control.Pause{Actor: "ann", Since: *s.ago(d)}}

@@ -51,6 +51,8 @@ type Kind struct {
 	Code string
 	// Severity is the usual one. A case that may yet end by itself is milder, and one that stalls a lane pages.
 	Severity Severity
+	// Worsens says for the reference when a case is graver than that, as in "a ticket after a day". It may be "".
+	Worsens string
 	// Money reports that usage is owed, and isn't billed until somebody acts.
 	Money bool
 	// Title says in a few words what is wrong. Each case says how it has come about.

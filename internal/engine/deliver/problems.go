@@ -100,7 +100,7 @@ var (
 	OtherDestination = problem.Declare(kind{Code: "trouble.destination", Severity: page,
 		Title: "A relay has another destination"})
 	StaleOutcomes = problem.Declare(kind{Code: "stale.outcomes", Severity: warning,
-		Title: "Outcomes came after their lease"})
+		Title: "Outcomes came after their lease", Worsens: "a ticket if that goes on"})
 )
 
 // Items.

@@ -66,6 +66,9 @@ func row(k *problem.Kind, steps string) string {
 	if k.Money {
 		meaning += " (money)"
 	}
+	if k.Worsens != "" {
+		meaning += "; " + k.Worsens
+	}
 	var verbs []string
 	for _, a := range k.Answers {
 		verbs = append(verbs, a.Verb)

@@ -26,6 +26,7 @@ func TestRelaysGetADayForItemsInDoubt(t *testing.T) {
 		want       problem.Severity
 	}{
 		{"1 hour", true, problem.Note},
+		{"1 hour", true, InDoubt.Severity}, // the usual case, under which the reference lists it
 		{"1 hour", false, problem.Warning},
 		{"25 hours", true, problem.Ticket},
 	} {
