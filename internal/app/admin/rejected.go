@@ -29,6 +29,7 @@ type rejectedUsage struct {
 	tenant, kind string
 	ref          string // that of its original
 	enqueued     time.Time
+	writtenAt    string        // the payload's timestamp, if that is a text
 	dropped      *droppedUsage // nil unless the provider lacks its customer
 }
 
@@ -43,7 +44,9 @@ func (db *Database) rejectedUsage(ctx context.Context, f inspect.Filter, types l
 		}
 		u := UsageOf(r)
 		u.At = cmp.Or(u.At, r.InsertedAt)
+		var writtenAt string
 		if fields, p := payload.Parse(r.Payload); p == nil {
+			writtenAt, _ = fields.Word("timestamp")
 			if _, p := fields.Text("meter"); p != nil {
 				u.Meter = db.Settings.Features(r.Exporter)[u.Meter]
 			}
@@ -51,7 +54,7 @@ func (db *Database) rejectedUsage(ctx context.Context, f inspect.Filter, types l
 		all = append(all, rejectedUsage{
 			Usage: u, target: c.target(r), id: r.ID, original: originalOf(r), lane: r.Exporter, mode: r.Mode,
 			tenant: r.TenantKey, kind: r.SubjectKind, ref: replaces.ReplaceAllString(r.SubjectRef, ""),
-			enqueued: r.InsertedAt, dropped: c.dropped(r),
+			enqueued: r.InsertedAt, writtenAt: writtenAt, dropped: c.dropped(r),
 		})
 		return nil
 	})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -22,9 +20,15 @@ import (
 
 // This file looks for an item with which somebody has recorded the usage of a rejected one again.
 //
-// Such a repeat was enqueued after the rejected item was sent, is for the meter and the customer of the replacement,
-// and shares a trait with the item. What the customer's ordinary events share with each other is no sign: a busy
-// customer has many events in each second, and many with the same value.
+// Such a repeat was enqueued after the rejected item was sent, is for the meter of the replacement, and has its time or
+// its quantity. What the customer's ordinary events share with each other is no sign: a busy customer has many events in
+// each second, and many with the same value. Nor is a related subject_ref alone, as order:17:shipping is to order:17.
+//
+// Finding none proves nothing, and previews say so: see cannotKnow.
+
+// cannotKnow answers whether rejected usage can be billed twice, if no item looks like a repeat of it.
+const cannotKnow = "Only if somebody has recorded this usage again. No later item looks like that, but weir can't know: " +
+	"it doesn't recognise raw usage, or every repeat with a new subject_ref and time."
 
 var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
 
@@ -38,80 +42,23 @@ func originalOf(r *machine.Record) int64 {
 	return r.ID
 }
 
-// sign is a kind of trait.
-type sign int
-
-const (
-	sameSubject sign = iota
-	sameEvent
-	sameTime  // the value may be corrected
-	sameValue // as if the producer had enqueued it with now()
-	byHand
-)
-
-var signWords = [...]string{
-	sameSubject: "a subject_ref that is derived from this one's",
-	sameEvent:   "the same time and value",
-	sameTime:    "the same time",
-	sameValue:   "the same quantity",
-	byHand:      "an unusual subject_kind",
-}
-
-// account is the usage of a customer, or of a tenant, on a meter.
+// account is the usage of a customer on a meter.
 type account struct {
-	customer, tenant, meter string
-	refunds                 bool // a negative value corrects usage, and doesn't repeat it
+	customer, meter string
+	refunds         bool // a negative value corrects usage, and doesn't repeat it
 }
 
 func accountOf(u Usage) account {
 	return account{customer: u.Customer, meter: u.Meter, refunds: u.Value.IsNegative()}
 }
 
-// trait is something that items of an account may have in common.
-type trait struct {
-	account
-	sign sign
-	text string
-}
-
-func eventTraits(u Usage) (event, second, value trait) {
-	event = trait{accountOf(u), sameEvent, fmt.Sprint(u.At.Unix(), " ", u.Value)}
-	second = trait{accountOf(u), sameTime, fmt.Sprint(u.At.Unix())}
-	value = trait{accountOf(u), sameValue, u.Value.String()}
-	return event, second, value
-}
-
-// subjectTraits returns the traits of a subject_ref. Tenants may use the same one, so among them it needs the value too.
-func subjectTraits(ref, tenant string, u Usage) []trait {
-	ofTenant := accountOf(u)
-	ofTenant.customer = ""
-	ofTenant.tenant = tenant
-	return []trait{{ofTenant, sameSubject, ref}, {accountOf(u), sameSubject, u.Value.String() + " " + ref}}
-}
-
-// traits returns what a repeat of the item may have. total is that of its account's rejected items.
-func (it *rejectedUsage) traits(total decimal.Decimal) []trait {
-	event, second, value := eventTraits(it.target)
-	all := append(subjectTraits(it.ref, it.tenant, it.target), event, second)
-	if isDistinctive(it.target.Value) {
-		all = append(all, value)
-	}
-	if !total.Equal(it.target.Value) {
-		all = append(all, trait{value.account, sameValue, total.String()})
-	}
-	return all
-}
-
-// isDistinctive reports whether a value is unlikely to come again by chance: 1734 is, but 1 and 250 aren't.
-func isDistinctive(value decimal.Decimal) bool {
-	return len(strings.Trim(strings.ReplaceAll(value.String(), ".", ""), "-0")) >= 3
-}
-
 const (
-	// mostTraits is from how many traits an account's habits are learnt.
-	mostTraits = 3000
-	// mostByHand is up to how many items a subject_kind is unusual.
-	mostByHand = 3
+	// mostCompared is how many items one search reads, besides two for each rejected one.
+	mostCompared = 2000
+	// mostSubjects is for how many subject_refs Postgres searches. With more, it would take too long for each item.
+	mostSubjects = 100
+	// byChance is how rarely a quantity may come again by chance, if it is to be a sign: once in so many.
+	byChance = 30
 	// liveWithin is how soon after its own time an item is certainly new usage.
 	liveWithin = 3 * time.Second
 	// sameBurst is how far apart a producer may enqueue two ordinary events of one second.
@@ -120,115 +67,194 @@ const (
 
 // laterItem is an item that may be a repeat.
 type laterItem struct {
-	name     string
-	enqueued time.Time
+	Usage
+	name, tenant string
+	enqueued     time.Time
 }
 
-// habits is what the later events of an account are like.
-type habits struct {
+// event is a time in Unix seconds, and a value.
+type event struct {
+	at    int64
+	value string
+}
+
+func eventOf(u Usage) event { return event{at: u.At.Unix(), value: u.Value.String()} }
+
+// laterEvents are those of one account.
+type laterEvents struct {
 	rejected   decimal.Decimal // the total of its rejected items
-	seen       map[trait]bool
-	shared     map[sign]int // how many events have such a trait of an earlier one
-	exactTimes bool         // its times aren't rounded to minutes
-	kinds      map[string][]laterItem
+	count      int
+	exactTimes bool // its times aren't rounded to minutes
+
+	byEvent  map[event][]*laterItem
+	bySecond map[int64][]*laterItem
+	byValue  map[string][]*laterItem
 }
 
-// learn takes a later event and its traits.
-func (h *habits) learn(l laterItem, kind string, at time.Time, traits ...trait) {
-	h.exactTimes = h.exactTimes || at.Second() != 0
-	if len(h.kinds[kind]) <= mostByHand {
-		h.kinds[kind] = append(h.kinds[kind], l)
-	}
-	if len(h.seen) >= mostTraits {
-		return
-	}
-	for _, t := range traits {
-		if h.seen[t] {
-			h.shared[t.sign]++
-		}
-		h.seen[t] = true
-	}
+func (e *laterEvents) add(l *laterItem) {
+	is := eventOf(l.Usage)
+	e.count++
+	e.exactTimes = e.exactTimes || l.At.Second() != 0
+	e.byEvent[is] = append(e.byEvent[is], l)
+	e.bySecond[is.at] = append(e.bySecond[is.at], l)
+	e.byValue[is.value] = append(e.byValue[is.value], l)
 }
 
-// repeats compares the later items of a lane with its rejected ones. It keeps little of them, since there may be millions.
+// seldomShare reports whether it is rare for the events to have the same of something, of which they have so many different.
+func (e *laterEvents) seldomShare(different int) bool { return e.count-different < 2 }
+
+// repeats compares the later items of a lane with its rejected ones.
 type repeats struct {
-	habits map[account]*habits
-	latest map[trait]laterItem // has each trait of the rejected items
-	refs   map[string]bool     // likewise
+	accounts map[account]*laterEvents
+	related  map[string][]*laterItem // by the subject_ref of a rejected item, those that contain it
+	added    map[string]bool         // names, since searches overlap
+	unread   int64                   // later items of the customers that only a search would have found
 }
 
 func newRepeats(items []rejectedUsage) *repeats {
-	x := &repeats{habits: map[account]*habits{}, latest: map[trait]laterItem{}, refs: map[string]bool{}}
+	x := &repeats{accounts: map[account]*laterEvents{}, related: map[string][]*laterItem{}, added: map[string]bool{}}
 	for _, it := range items {
-		x.refs[it.ref] = true
+		x.related[it.ref] = nil
 		of := accountOf(it.target)
-		if x.habits[of] == nil {
-			x.habits[of] = &habits{seen: map[trait]bool{}, shared: map[sign]int{}, kinds: map[string][]laterItem{}}
+		if x.accounts[of] == nil {
+			x.accounts[of] = &laterEvents{
+				byEvent: map[event][]*laterItem{}, bySecond: map[int64][]*laterItem{}, byValue: map[string][]*laterItem{},
+			}
 		}
-		x.habits[of].rejected = x.habits[of].rejected.Add(it.target.Value)
-	}
-	for _, it := range items {
-		for _, t := range it.traits(x.habits[accountOf(it.target)].rejected) {
-			x.latest[t] = laterItem{}
-		}
+		x.accounts[of].rejected = x.accounts[of].rejected.Add(it.target.Value)
 	}
 	return x
 }
 
+func itemName(id int64, database string) string {
+	return (&ledger.Entry{Item: machine.Item{ID: id}, Database: database}).Name()
+}
+
 // add takes a later item. An item that was replaced stands for its replacement.
-func (x *repeats) add(r *machine.Record, database string, onlySubject bool) {
+func (x *repeats) add(r *machine.Record, database string) {
+	name := itemName(r.ID, database)
 	byWeir := r.SubjectKind == ledger.Window || r.SubjectKind == ledger.Carry || replaces.MatchString(r.SubjectRef)
-	if byWeir || r.AbandonedAt != nil && !r.Replaced && !MayBeBilled(r) {
+	if x.added[name] || byWeir || r.AbandonedAt != nil && !r.Replaced && !MayBeBilled(r) {
 		return
 	}
-	u := UsageOf(r)
-	l := laterItem{name: (&ledger.Entry{Item: machine.Item{ID: r.ID}, Database: database}).Name(), enqueued: r.InsertedAt}
-	var traits []trait
+	x.added[name] = true
+	l := &laterItem{Usage: UsageOf(r), name: name, tenant: r.TenantKey, enqueued: r.InsertedAt}
 	for _, part := range wordRuns(r.SubjectRef) {
-		if x.refs[part] {
-			traits = append(traits, subjectTraits(part, r.TenantKey, u)...)
+		if known, rejected := x.related[part]; rejected {
+			x.related[part] = append(known, l)
 		}
 	}
-	if h := x.habits[accountOf(u)]; h != nil && !onlySubject {
-		event, second, value := eventTraits(u)
-		h.learn(l, r.SubjectKind, u.At, event, second, value)
-		traits = append(traits, value)
-		if r.InsertedAt.Sub(u.At) > liveWithin {
-			traits = append(traits, event, second)
-		}
-	}
-	for _, t := range traits {
-		if known, wanted := x.latest[t]; wanted && l.enqueued.After(known.enqueued) {
-			x.latest[t] = l
-		}
+	if events := x.accounts[accountOf(l.Usage)]; events != nil {
+		events.add(l)
 	}
 }
 
 // of names the item that may repeat a rejected one, and says why. It returns "" if there is none.
 func (x *repeats) of(it *rejectedUsage, first original) string {
-	h := x.habits[accountOf(it.target)]
-	for _, t := range it.traits(h.rejected) {
-		l := x.latest[t]
-		usual := h.shared[t.sign] >= 2
-		backdated := t.sign == sameEvent && h.exactTimes && l.enqueued.Sub(first.enqueued) > sameBurst
-		if l.enqueued.After(first.sent) && (backdated || !usual) {
-			return l.name + ", which has " + signWords[t.sign]
+	for _, l := range x.related[it.ref] {
+		if l.enqueued.After(first.sent) && l.derivesFrom(it) {
+			return l.name + ", which has a subject_ref that is derived from this one's"
 		}
 	}
-	for kind, few := range sorted.Map(h.kinds) {
-		i := slices.IndexFunc(few, func(l laterItem) bool { return l.enqueued.After(first.sent) })
-		if i >= 0 && kind != it.kind && len(few) <= mostByHand {
-			return few[i].name + ", which has " + signWords[byHand]
+	events := x.accounts[accountOf(it.target)]
+	backdated := func(l *laterItem) bool { return l.enqueued.After(first.sent) && l.enqueued.Sub(l.At) > liveWithin }
+	if rare := events.seldomShare(len(events.byEvent)); rare || events.exactTimes {
+		for _, l := range events.byEvent[eventOf(it.target)] {
+			if backdated(l) && (rare || l.enqueued.Sub(first.enqueued) > sameBurst) {
+				return l.name + ", which has the same time and value"
+			}
+		}
+	}
+	if events.seldomShare(len(events.bySecond)) { // the value may be corrected
+		same := events.bySecond[it.target.At.Unix()]
+		if i := slices.IndexFunc(same, backdated); i >= 0 {
+			return same[i].name + ", which has the same time"
+		}
+	}
+	for _, value := range x.telltales(it) { // as if the producer had enqueued it with now()
+		same := events.byValue[value]
+		if len(same) == 2 {
+			same = slices.DeleteFunc(slices.Clone(same), func(l *laterItem) bool { return l.name == first.name })
+		}
+		if len(same) == 1 && same[0].enqueued.After(first.sent) {
+			return same[0].name + ", which has the same quantity"
 		}
 	}
 	return ""
 }
 
-// original has the times of the first item that a rejected one stands for. They are zero if it is removed.
-type original struct{ enqueued, sent time.Time }
+// derivesFrom reports whether an item that has a rejected one's subject_ref in its own may be for the same usage. Tenants
+// may use the same subject_ref, and a producer may have corrected the customer.
+func (l *laterItem) derivesFrom(it *rejectedUsage) bool {
+	sameValue := l.Value.Equal(it.target.Value)
+	switch {
+	case l.Meter != it.target.Meter || l.Value.IsNegative() != it.target.Value.IsNegative():
+		return false
+	case l.tenant != it.tenant:
+		return sameValue && l.Customer == it.target.Customer
+	}
+	return sameValue || l.At.Equal(it.target.At) || l.Customer != it.target.Customer
+}
 
-// mostSubjects is for how many subject_refs Postgres searches. With more, it is faster to read all items of the tenants.
-const mostSubjects = 100
+// telltales returns the quantities that would betray a repeat of an item: its own, and the total of its account's rejected
+// items. Each must be unlikely to come by chance. 1734 is among 50 other quantities, but not among 2,000; 1 and 250 never are.
+func (x *repeats) telltales(it *rejectedUsage) (values []string) {
+	events := x.accounts[accountOf(it.target)]
+	least := byChance * (int64(len(events.byValue)) + x.unread)
+	if digitsOf(it.target.Value) >= max(least, 100) {
+		values = append(values, it.target.Value.String())
+	}
+	if !events.rejected.Equal(it.target.Value) && max(digitsOf(events.rejected), 100) >= least {
+		values = append(values, events.rejected.String())
+	}
+	return values
+}
+
+// digitsOf returns the significant digits of a value, as a number: 1734 for 17.34, and 25 for 2500.
+func digitsOf(value decimal.Decimal) int64 {
+	digits, _ := strconv.ParseInt(strings.Trim(strings.ReplaceAll(value.String(), ".", ""), "-0"), 10, 64) // too many: the maximum
+	return digits
+}
+
+// search adds the latest items of a database that f selects. Of a busy customer's other items, it adds only those that
+// have the time or a telltale quantity of a rejected one.
+func (x *repeats) search(ctx context.Context, db machine.DB, label string, f inspect.Filter, items []rejectedUsage) error {
+	var read int
+	add := func(r *machine.Record) error {
+		read++
+		x.add(r, label)
+		return nil
+	}
+	f.Limit = mostCompared + 2*len(items)
+	if err := inspect.EachRecord(ctx, db, f, add); err != nil || read < f.Limit {
+		return err
+	}
+	counted := f
+	counted.Limit = f.Limit + searchMost
+	all, err := inspect.CountItems(ctx, db, counted)
+	if err != nil {
+		return err
+	}
+	if f.Customers != nil {
+		x.unread += all - int64(read)
+	}
+	byTime, byValue := f, f
+	for _, it := range items {
+		at := it.target.At
+		byTime.Timestamps = append(byTime.Timestamps, it.writtenAt, fmt.Sprint(at.Unix()), at.Format(time.RFC3339))
+		byValue.Values = append(byValue.Values, x.telltales(&it)...)
+	}
+	if err := inspect.EachRecord(ctx, db, byTime, add); err != nil || byValue.Values == nil {
+		return err
+	}
+	return inspect.EachRecord(ctx, db, byValue, add)
+}
+
+// original is the first item that a rejected one stands for. It is zero if it is removed.
+type original struct {
+	name           string
+	enqueued, sent time.Time
+}
 
 // noteRepeats notes those rejected items of one lane whose usage somebody may have recorded again.
 func (db *Database) noteRepeats(ctx context.Context, items []rejectedUsage, why map[int64]string) error {
@@ -243,7 +269,9 @@ func (db *Database) noteRepeats(ctx context.Context, items []rejectedUsage, why 
 	}
 	originals := map[int64]original{}
 	err := each(ctx, db, inspect.Filter{IDs: ids, Brief: true}, func(r *machine.Record) error {
-		originals[r.ID] = original{enqueued: r.InsertedAt, sent: *cmp.Or(r.FirstAttemptAt, &r.InsertedAt)}
+		originals[r.ID] = original{
+			name: itemName(r.ID, db.Settings.Label()), enqueued: r.InsertedAt, sent: *cmp.Or(r.FirstAttemptAt, &r.InsertedAt),
+		}
 		return nil
 	})
 	if err != nil {
@@ -254,34 +282,28 @@ func (db *Database) noteRepeats(ctx context.Context, items []rejectedUsage, why 
 		since = ledger.Earlier(since, originals[id].sent)
 	}
 	x := newRepeats(items)
-	read := func(from machine.DB, label string, f inspect.Filter) error {
-		f.Lanes = []string{lane}
-		f.Since = since
-		f.Abandoned = true
-		f.Limit = math.MaxInt32
-		return inspect.EachRecord(ctx, from, f, func(r *machine.Record) error {
-			x.add(r, label, f.Customers == nil)
-			return nil
-		})
-	}
-	// The producer may have corrected the customer.
-	ofTenants := inspect.Filter{Tenants: ledger.Names(tenants), After: slices.Min(ids)}
-	if len(refs) <= mostSubjects {
-		ofTenants.SubjectParts = refs
-	}
-	if err := read(db, db.Settings.Label(), ofTenants); err != nil {
-		return err
-	}
+	later := inspect.Filter{Lanes: []string{lane}, Since: since, Abandoned: true}
+	ofCustomers := later
+	ofCustomers.Customers = ledger.Names(customers)
 	anyRemoved := false
 	for _, d := range db.All {
 		removed, err := inspect.RemovedSince(ctx, d.Pool, lane, since)
 		if err == nil {
-			err = read(d.Pool, d.Label, inspect.Filter{Customers: ledger.Names(customers)})
+			err = x.search(ctx, d.Pool, d.Label, ofCustomers, items)
 		}
 		if err != nil {
 			return d.Wrap(err)
 		}
 		anyRemoved = anyRemoved || removed
+	}
+	// The producer may have corrected the customer.
+	later.Tenants = ledger.Names(tenants)
+	later.After = slices.Min(ids)
+	if len(refs) <= mostSubjects {
+		later.SubjectParts = refs
+	}
+	if err := x.search(ctx, db, db.Settings.Label(), later, items); err != nil {
+		return err
 	}
 	const caution = "somebody may have recorded its usage again, "
 	for _, it := range items {

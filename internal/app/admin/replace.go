@@ -87,6 +87,9 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 	if d.causes.stays.items+d.causes.unknown.items > 0 {
 		d.Checks = append(d.Checks, d.causes.answer())
 	}
+	if moved[machine.Rejected] > 0 && out.Risky == 0 && types.fate(lanes...) == Billed {
+		d.Checks = append(d.Checks, Answer{Question: d.twiceQuestion(), Answer: cannotKnow})
+	}
 	if err := d.inTime(ctx); err != nil {
 		return nil, err
 	}

@@ -95,6 +95,9 @@ func (d *draft) resent(r *machine.Record, result Result, known *rejections) Resu
 // resendChecks returns what a person should know before they send rejected items again.
 func (d *draft) resendChecks() []Answer {
 	twice := Answer{Question: d.twiceQuestion(), Answer: "Not through weir: they were refused, and none has a replacement. Abandon any that somebody has sent again by hand."}
+	if !d.Messages {
+		twice.Answer = cannotKnow
+	}
 	if d.Risky > 0 {
 		twice.Warn = true
 		twice.Answer = fmt.Sprintf("Maybe, for %s: see the caution. Abandon an item only if you find that it has arrived in another way.", units.Plural(d.Risky, "item"))

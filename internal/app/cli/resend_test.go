@@ -172,7 +172,8 @@ func TestCorrectionBeforeACopyIsRejected(t *testing.T) {
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	original := b.enqueue("cus_1")
-	b.confirm("fixed", "replace", b.reject(original)).wants(exitOK, "replaced 1 item")
+	b.run("replace", b.reject(original), "--payload", `{"value": 5}`).wants(exitOK, "weir can't know")
+	b.confirm("fixed", "replace", arg(original)).wants(exitOK, "replaced 1 item")
 	b.enqueue("cus_1") // it may be the correction
 	b.run("replace", b.reject(original+1)).wants(exitOK, "may have recorded its usage again", "Add --may-bill-twice")
 }
@@ -215,6 +216,9 @@ func TestOnlyAPlausibleRepeatNeedsConsent(t *testing.T) {
 		{name: "an abandoned twin", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1734, 0)`, then: "abandon"},
 		{name: "a busy customer", value: 1734, first: busy},
 		{name: "a busy customer's calls", value: 1, first: busy},
+		{name: "another part of the order", value: 1734, later: `VALUES ('t', 'cus_1', 'usage', 'it:shipping', 30, 60)`},
+		{name: "a rare kind of usage", value: 1, first: busy, later: `VALUES ('t', 'cus_1', 'shipping', 'next', 8, 60)`},
+		{name: "a value by chance", value: 1734, later: `SELECT 't', 'cus_1', 'usage', 'job:' || n, n, n FROM generate_series(1700, 1800) n`},
 		{name: "two kinds of usage", value: 1, later: `SELECT 't', 'cus_1', 'job', 'job:' || n, n, n FROM generate_series(1, 9) n`},
 
 		{name: "a twin", value: 1, later: `VALUES ('t', 'cus_1', 'usage', 'next', 1, 0)`, sign: "the same time and value"},
@@ -222,7 +226,8 @@ func TestOnlyAPlausibleRepeatNeedsConsent(t *testing.T) {
 		{name: "a corrected value", value: 1, later: `VALUES ('t', 'cus_1', 'usage', 'next', 8, 0)`, sign: "the same time"},
 		{name: "a corrected time", value: 1734, later: `VALUES ('u', 'cus_1', 'usage', 'next', 1734, 60)`, sign: "the same quantity"},
 		{name: "a related subject", value: 1, first: busy, later: `VALUES ('t', 'cus_2', 'usage', 'it-fixed', 8, 60)`, sign: "derived"},
-		{name: "another kind", value: 1, first: busy, later: `VALUES ('t', 'cus_1', 'correction', 'next', 8, 60)`, sign: "unusual"},
+		{name: "a retry", value: 1, first: busy, later: `VALUES ('t', 'cus_1', 'usage', 'retry:it', 1, 60)`, sign: "derived"},
+		{name: "a new subject and time", value: 702, first: busy, later: `VALUES ('t', 'cus_1', 'usage', 'next', 702, 60)`, sign: "the same quantity"},
 	} {
 		enqueue := func(rows, delay string) (last int64) {
 			if rows == "" {
@@ -245,6 +250,9 @@ SELECT max(id) FROM added`, fmt.Sprint("_", i), b.hour.Unix()+1, delay).Scan(&la
 			b.confirm("a mistake", tt.then, later).wants(exitOK)
 		}
 		t.Log(tt.name)
+		if tt.sign == "" {
+			b.run("replace", id).wants(exitOK, "weir can't know", "raw usage")
+		}
 		if done := b.confirm("fixed", "replace", id); tt.sign != "" {
 			done.wants(exitUsage, "may be billed twice")
 			b.run("replace", id).wants(exitOK, "as in item "+later, tt.sign)
@@ -285,4 +293,6 @@ SELECT 't', gen_random_uuid(), 'test', '1', now() + $4::interval,
 	risky(0)
 	use(21, 23, "1 hour")
 	risky(3)
+	use(25_001, 28_000, "1 hour")
+	risky(3) // although they are no longer among the latest
 }

@@ -34,6 +34,8 @@ type Filter struct {
 	Mappings     []string      // mapping_version
 	Customers    []string      // in the payload
 	Meters       []string      // the payload's meter, or its feature
+	Values       []string      // the payload's value, as it is written
+	Timestamps   []string      // the payload's timestamp, likewise
 	Reasons      []string      // see Record.Code
 	Errors       []string      // beginnings of last_error
 	Payload      []string      // key=value, or outer.inner=value: each key must have one of its values
@@ -102,6 +104,8 @@ func (f *Filter) narrowing() []condition {
 			allIf(`hashtext(k.customer) = ANY (ARRAY(SELECT hashtext(c) FROM unnest($::text[]) c)) AND k.customer = ANY ($)`)),
 		list(f.Meters, `coalesce(o.payload ->> 'meter', o.payload ->> 'feature') = ANY ($)`, `a.meter = ANY ($)`,
 			someIf(`(k.shared_payload ->> 'meter' = ANY ($)) IS NOT FALSE`)),
+		list(f.Values, `o.payload ->> 'value' = ANY ($)`, ``, packCondition{}),
+		list(f.Timestamps, `o.payload ->> 'timestamp' = ANY ($)`, ``, packCondition{}),
 		list(f.Reasons, `coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')) = ANY ($)`, `a.reason = ANY ($)`, rare),
 		list(patterns("", f.Errors), `d.last_error LIKE ANY ($)`, ``, rare),
 		{len(f.Payload) > 0, payloadPredicate(f.Payload), `o.payload @@ (SELECT $::text::jsonpath)`, ``, packCondition{}},
