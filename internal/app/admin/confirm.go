@@ -1,9 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"strings"
 	"unicode/utf8"
 
@@ -88,12 +89,7 @@ func (db *Database) Confirm(ctx context.Context, c Confirmation) (*Applied, erro
 	if err != nil {
 		return nil, err
 	}
-	act := action.Act{Token: p.Token, Action: p.Action, Selection: p.Selection, LookedBy: p.LookedBy, Asked: p.Ready}
-	for _, m := range p.Moves {
-		if !slices.Contains(act.From, m.From) {
-			act.From = append(act.From, m.From)
-		}
-	}
+	act := action.Act{Token: p.Token, Action: p.Action, Selection: p.Selection, LookedBy: p.LookedBy, From: p.from(), Asked: p.Ready}
 	applied := &Applied{Standing: p.Standing}
 	for {
 		done, err := action.Record(ctx, db, act, c.By, func(tx pgx.Tx, a *action.Act) (err error) {
@@ -160,22 +156,24 @@ func (db *Database) resending(ctx context.Context, p *Preview, c Confirmation) (
 		return nil, err
 	}
 	err = each(ctx, db, rest, func(r *machine.Record) error {
-		switch problem, risk := known.judge(r); {
-		case problem != "":
+		problem, risk := known.judge(r)
+		if p.Risky == 0 && !c.MayBillTwice {
+			problem = cmp.Or(problem, risk)
+		}
+		if problem != "" {
 			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, problem)
-		case risk != "" && p.Risky == 0 && !c.MayBillTwice:
-			return action.Inputf("item %d: %s. Nothing more was done: run the preview again", r.ID, risk)
 		}
 		return nil
 	})
-	return func(tx pgx.Tx, a *action.Act) error {
-		same, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
-		if err != nil {
-			return err
+	return copying(ctx, p, func(tx pgx.Tx, _ *action.Act, page []*machine.Record) error {
+		var copies []Successor
+		for _, r := range page {
+			s := (&Correction{}).succeed(r)
+			if s.Problem != "" {
+				return fmt.Errorf("item %d: %s: run the preview again", r.ID, s.Problem)
+			}
+			copies = append(copies, s)
 		}
-		if err := resend(ctx, tx, same, c.By); err != nil {
-			return err
-		}
-		return note(a, same, left)
-	}, err
+		return replaceAll(ctx, tx, copies, c.By)
+	}), err
 }

@@ -3,13 +3,14 @@ package admin
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -23,8 +24,10 @@ type Database struct {
 	// same pool; without a list, it is the only one. The others connect when they are first used.
 	All shards.Set
 
-	cache      unbilledCache
-	knownTypes atomic.Pointer[knownTypes]
+	queuedItems cache[[]unbilled.Items]
+	tenantNames cache[unbilled.TenantNames]
+	inspection  cache[[]problem.Case]
+	types       cache[laneTypes]
 }
 
 // Of returns one of all databases.

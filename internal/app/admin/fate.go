@@ -27,34 +27,16 @@ func (db *Database) laneTypes(ctx context.Context) (laneTypes, error) {
 	return laneTypes(lanes), err
 }
 
-// knownTypes holds for typesFor, unless relays come or go.
-type knownTypes struct {
-	at     time.Time
-	relays []time.Time // when each was started
-	types  laneTypes
-}
-
-const typesFor = 30 * time.Second
-
-// recentLaneTypes is laneTypes for pages, which ask every few seconds. relays is nil if the caller doesn't know them.
-func (db *Database) recentLaneTypes(ctx context.Context, relays []time.Time) laneTypes {
-	known := db.knownTypes.Load()
-	fresh := known != nil && time.Since(known.at) < typesFor
-	if fresh && (relays == nil || slices.EqualFunc(relays, known.relays, time.Time.Equal)) {
-		return known.types
-	}
-	shared, done := forAllReaders(ctx)
-	defer done()
-	types, err := db.laneTypes(shared)
-	if err == nil { // otherwise the settings have to do, since they only choose words
-		db.knownTypes.Store(&knownTypes{at: time.Now(), relays: relays, types: types})
-	}
+// recentLaneTypes is laneTypes for pages. It holds for half a minute, unless relays come or go: relays tells those apart.
+func (db *Database) recentLaneTypes(ctx context.Context, relays string) laneTypes {
+	types, _ := db.types.get(ctx, relays, 30*time.Second, db.laneTypes) // the settings can do, since they only choose words
 	return types
 }
 
 // OnlyMessages reports whether no lane of the database carries usage, as of the last half minute.
 func (db *Database) OnlyMessages(ctx context.Context) bool {
-	return purpose.Lanes(db.recentLaneTypes(ctx, nil)).OnlyMessages()
+	lastRelays := deref(db.types.last.Load()).key
+	return purpose.Lanes(db.recentLaneTypes(ctx, lastRelays)).OnlyMessages()
 }
 
 // bills reports whether a lane is known to send to a billing provider.
@@ -73,11 +55,16 @@ func (t laneTypes) fate(lanes ...string) Fate {
 	return Delivered
 }
 
+// TwiceFlag returns the flag that accepts a repeat, by the name that fits the lane.
+func (f Fate) TwiceFlag() string {
+	if f == Delivered {
+		return "--may-arrive-twice"
+	}
+	return "--may-bill-twice"
+}
+
 // riskRefused returns the error for a confirmation that lacks MayBillTwice.
 func riskRefused(items int, fate Fate) error {
-	flag := "--may-bill-twice"
-	if fate == Delivered {
-		flag = "--may-arrive-twice"
-	}
-	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with %s", units.Plural(items, "item"), fate, flag)
+	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with %s",
+		units.Plural(items, "item"), fate, fate.TwiceFlag())
 }

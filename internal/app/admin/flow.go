@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/relay"
 )
 
 // Flow is how items flow through relays and lanes, as the database knows it. What isn't known is nil.
@@ -114,10 +116,10 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).States = states
 		}
 	}
-	started := []time.Time{}
+	var started string
 	for i := range f.Relays {
 		r := &f.Relays[i]
-		started = append(started, r.StartedAt)
+		started += fmt.Sprintln(r.StartedAt.UnixMicro())
 		// An idle relay that was killed would go unnoticed for longer.
 		if r.Streamed && !r.Silent && f.Slot.Exists && !f.Slot.Active {
 			r.Report, r.Gone = nil, true
@@ -315,17 +317,14 @@ func (l *Lane) failure() string {
 	if provider.Of(l.Settings.Type).Bills() {
 		return ""
 	}
-	return strings.TrimSuffix(l.lastCause(), ".")
+	return strings.TrimSuffix(l.lastCall().Cause, ".")
 }
 
-// lastCause returns the error of a paused lane's last failed call, or "".
-func (l *Lane) lastCause() string {
+// lastCall returns a paused lane's last failed call, which is zero if none is known.
+func (l *Lane) lastCall() relay.FailedCall {
 	pause := deref(l.Paused.Pause)
-	calls := slices.Concat(pause.Causes, pause.Latest)
-	if len(calls) == 0 {
-		return ""
-	}
-	return calls[len(calls)-1].Cause
+	calls := slices.Concat([]relay.FailedCall{{}}, pause.Causes, pause.Latest)
+	return calls[len(calls)-1]
 }
 
 // failedStatus matches the status in the error of a call that was answered.
@@ -347,7 +346,7 @@ func (l *Lane) briefCause() string {
 	if l.keyHidesAccount() {
 		return l.Provider() + " doesn't say whose the new key is"
 	}
-	if status := failedStatus.FindStringSubmatch(l.lastCause()); status != nil && l.Paused.Paused == schedule.Unreachable {
+	if status := failedStatus.FindStringSubmatch(l.lastCall().Cause); status != nil && l.Paused.Paused == schedule.Unreachable {
 		return l.Provider() + " answers with HTTP " + status[1]
 	}
 	return l.Provider() + map[string]string{
@@ -359,7 +358,7 @@ func (l *Lane) briefCause() string {
 
 // keyHidesAccount reports whether a lane is paused since the provider takes its key, but doesn't name the key's account.
 func (l *Lane) keyHidesAccount() bool {
-	return strings.HasPrefix(l.lastCause(), keyaccount.HiddenCode)
+	return strings.HasPrefix(l.lastCall().Cause, keyaccount.HiddenCode)
 }
 
 // Mend says what a person must do for a paused lane, without a full stop. It is "" if the lane goes on by itself.

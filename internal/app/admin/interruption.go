@@ -126,9 +126,7 @@ func reportedInterruption(r monitor.Report, now time.Time) (interruption, bool) 
 // waitingSince returns since when the oldest event of any lane has waited, or nil.
 func (f *Flow) waitingSince() (first *time.Time) {
 	for _, l := range f.Lanes {
-		if since := l.WaitingSince(); since != nil && (first == nil || since.Before(*first)) {
-			first = since
-		}
+		first = earliest(first, l.WaitingSince())
 	}
 	return first
 }
@@ -309,7 +307,7 @@ func (o *Overview) flows() string {
 		}
 	}
 	if others > 0 {
-		text += " " + agreeing(others, "more lane has", "more lanes have") + " stopped."
+		text += " " + units.Agreeing(others, "more lane has", "more lanes have") + " stopped."
 	}
 	return sanitize.Line(text)
 }

@@ -69,11 +69,11 @@ func (f *Flow) noteUnreadLag(err error) {
 // overdue usage.
 func (l *Lane) WaitingSince() *time.Time {
 	since := l.Since
-	if l.InTable != nil && (since == nil || l.InTable.Since.Before(*since)) {
-		since = &l.InTable.Since
+	if l.InTable != nil {
+		since = earliest(since, &l.InTable.Since)
 	}
-	if l.InUsage != nil && (since == nil || l.InUsage.Since.Before(*since)) {
-		since = &l.InUsage.Since
+	if l.InUsage != nil {
+		since = earliest(since, &l.InUsage.Since)
 	}
 	return since
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/core/purpose"
 	"github.com/weir-relay/weir/internal/core/tenanthold"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -60,7 +61,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 	}
 	var replay *replayDraft
 	if act == Replay {
-		if replay, err = d.db.beginReplay(ctx, &f); err != nil {
+		if replay, err = d.db.beginReplay(purpose.Lanes(d.types), &f); err != nil {
 			return err
 		}
 	}

@@ -29,11 +29,11 @@ func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []problem.Case
 	return all
 }
 
-// openItems is agreeing for a lane's open items, whose number may not be known, or be that of an older checkpoint.
+// openItems is units.Agreeing for a lane's open items, whose number may not be known, or be that of an older checkpoint.
 func openItems(l *Lane, one, many string) string {
 	switch n := deref(l.Waiting); {
 	case n > 0:
-		return agreeing(n, "item "+one, "items "+many)
+		return units.Agreeing(n, "item "+one, "items "+many)
 	case l.Waiting != nil && l.Since == nil:
 		return "No item " + one
 	}
@@ -74,17 +74,17 @@ func usageDrift(f *Flow) bool {
 func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 	if s.Unstaged > 0 {
 		all = append(all, deliver.Unstaged.New("The outbox's triggers didn't run. Run `weir mend`.",
-			"%s never sent.", agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")))
+			"%s never sent.", units.Agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")))
 	}
 	if s.Orphaned > 0 {
 		all = append(all, deliver.Orphaned.New("Find out who deletes rows of `weir.outbox`, and run `weir mend`. "+
 			"Enqueue only the items that their destination lacks, with their earlier `subject_ref`.",
-			"%s, so there is nothing to send.", agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")))
+			"%s, so there is nothing to send.", units.Agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")))
 	}
 	if n := countDrift(f); n > 0 {
 		all = append(all, deliver.CountsDrift.New("Find out who changes or deletes rows of `weir.deliveries`. "+
 			"The counts are corrected, and this notice disappears after the next audit.",
-			"The counts of states were off by %s. That affects no item.", agreeing(n, "item", "items")))
+			"The counts of states were off by %s. That affects no item.", units.Plural(n, "item")))
 	}
 	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Is(unbilled.Drift) })
 	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
@@ -98,7 +98,7 @@ func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 	if len(s.Twice) > 0 {
 		p := deliver.Resent.New("This notice disappears when the provider's sums agree. If they are too high, correct the "+
 			"bill there, unless somebody has done so, and acknowledge the hour.",
-			"%s sent again when the provider may have forgotten the first time.", agreeing(int64(len(s.Twice)), "item was", "items were"))
+			"%s sent again when the provider may have forgotten the first time.", units.Agreeing(len(s.Twice), "item was", "items were"))
 		p.Item = s.Twice[0]
 		all = append(all, p)
 	}
@@ -212,8 +212,7 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 		p = p.As(problem.Note)
 		p.Text = "No action needed: lane " + text
 	}
-	if calls := slices.Concat(l.Paused.Pause.Causes, l.Paused.Pause.Latest); len(calls) > 0 && p.Needy() {
-		last := calls[len(calls)-1]
+	if last := l.lastCall(); last.Cause != "" && p.Needy() {
 		p.Cause = fmt.Sprintf("Item %d failed with %s", last.Item, last.Cause)
 		if last.Item == 0 {
 			p.Cause = "A check failed with " + last.Cause

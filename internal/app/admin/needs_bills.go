@@ -46,7 +46,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	n := rest[0].problem(deliver.AlsoQueued)
 	if len(rest) > 1 {
 		n = deliver.AlsoQueued.New("Run `weir queue`, which has the step for each.",
-			"%s for a decision: %s.", agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
+			"%s for a decision: %s.", units.Agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].exemplify(n, queue.Items-g.Items)
 	}
 	if uncertain > 0 {
@@ -70,7 +70,7 @@ func queueSeverity(groups []Group) problem.Severity {
 
 // Counted says how many items the group has, as in "2 items are rejected".
 func (g Group) Counted() string {
-	return agreeing(g.Items, "item is", "items are") + " " + string(g.State)
+	return units.Agreeing(g.Items, "item is", "items are") + " " + string(g.State)
 }
 
 // problem describes the group's items.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/collect/subscription"
@@ -160,7 +161,7 @@ func (g meterGroup) problem() problem.Case {
 		texts[0] += " The same holds for " + problem.MeterNames(alike) + "."
 	}
 	if more := len(texts) - textsJoined; more > 0 {
-		texts = append(texts[:textsJoined], fmt.Sprintf("It is similar for %s.", agreeing(int64(more), "more meter", "more meters")))
+		texts = append(texts[:textsJoined], fmt.Sprintf("It is similar for %s.", units.Agreeing(more, "more meter", "more meters")))
 	}
 	joined.Text = strings.Join(texts, " ")
 	if len(withOwnFix) > 0 {

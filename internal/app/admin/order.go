@@ -175,10 +175,7 @@ func (o *OutOfOrder) addLane(
 	search := monitor.LaterSearch{Lane: lane, Order: order, After: earliest, States: act.goFirst(order), Most: len(items) + searchMost}
 	latest := map[string]keyedItem{} // by line
 	more, err := monitor.ReadLaterItems(ctx, db, search, func(other monitor.LaterItem) {
-		var r machine.Record
-		r.ID = other.ID
-		r.SubjectRef = other.SubjectRef
-		place := originalOf(&r)
+		place := originalByRef(other.ID, other.SubjectRef)
 		if seen[place] || place < earliest[other.Line] {
 			return
 		}

@@ -267,9 +267,9 @@ func (o *Overview) NotBilled() string {
 	case n == 0:
 		return usage
 	case usage == "":
-		return agreeing(n, "item", "items")
+		return units.Plural(n, "item")
 	}
-	return agreeing(n, "item", "items") + ", and " + usage
+	return units.Plural(n, "item") + ", and " + usage
 }
 
 // AllBilled reports whether it is certain that neither an item nor other usage waits for a person.

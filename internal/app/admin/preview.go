@@ -183,6 +183,16 @@ func (p *Preview) lanes() []string {
 	return names
 }
 
+// from returns the states of the items that would change.
+func (p *Preview) from() (states []machine.State) {
+	for _, m := range p.Moves {
+		if !slices.Contains(states, m.From) {
+			states = append(states, m.From)
+		}
+	}
+	return states
+}
+
 // LeftOut returns the items that match, but wouldn't change.
 func (p *Preview) LeftOut() []Result {
 	return slices.DeleteFunc(slices.Clone(p.Items), func(r Result) bool { return r.Problem == "" })

@@ -68,13 +68,7 @@ func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
 	}
 	d := newDraft(db, Request{Action: &Action{Name: p.Action}})
 	d.Moves = p.Moves
-	rest := inspect.Filter{Preview: p.Token, OldestFirst: true}
-	for _, m := range p.Moves {
-		if !slices.Contains(rest.States, m.From) {
-			rest.States = append(rest.States, m.From)
-		}
-	}
-	err := each(ctx, db, rest, func(r *machine.Record) error {
+	err := each(ctx, db, inspect.Filter{Preview: p.Token, States: p.from(), OldestFirst: true}, func(r *machine.Record) error {
 		d.addUsage(r, UsageOf(r))
 		return nil
 	})

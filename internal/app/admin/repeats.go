@@ -33,13 +33,15 @@ const cannotKnow = "Only if somebody has recorded this usage again. No later ite
 var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
 
 // originalOf returns the id of the first item that an item stands for, or its own.
-func originalOf(r *machine.Record) int64 {
-	if found := replaces.FindStringSubmatch(r.SubjectRef); found != nil {
-		if id, err := strconv.ParseInt(found[1], 10, 64); err == nil {
-			return min(id, r.ID)
+func originalOf(r *machine.Record) int64 { return originalByRef(r.ID, r.SubjectRef) }
+
+func originalByRef(id int64, ref string) int64 {
+	if found := replaces.FindStringSubmatch(ref); found != nil {
+		if first, err := strconv.ParseInt(found[1], 10, 64); err == nil {
+			return min(first, id)
 		}
 	}
-	return r.ID
+	return id
 }
 
 // account is the usage of a customer on a meter.

@@ -54,11 +54,7 @@ type message struct {
 
 // beginReplay refuses the lanes of usage that f names. If f names neither lanes nor items, it limits f to the lanes that
 // need not be named.
-func (db *Database) beginReplay(ctx context.Context, f *inspect.Filter) (*replayDraft, error) {
-	all, err := purpose.Read(ctx, db, db.Settings)
-	if err != nil {
-		return nil, err
-	}
+func (db *Database) beginReplay(all purpose.Lanes, f *inspect.Filter) (*replayDraft, error) {
 	d := &replayDraft{lanes: all, taken: map[message]bool{}}
 	if len(f.Lanes) > 0 || f.IDs != nil {
 		return d, refuseReplay(all, f.Lanes...)
@@ -190,20 +186,9 @@ func (db *Database) replaying(ctx context.Context, p *Preview, by machine.Operat
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseReplay(all, p.lanes()...); err != nil {
-		return nil, err
-	}
-	return func(tx pgx.Tx, a *action.Act) error {
-		same, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
-		if err != nil {
-			return err
-		}
-		err = inOldOrder(ctx, tx, same, func(page []*machine.Record) error { return replayAll(ctx, tx, page, a.ID, by) })
-		if err != nil {
-			return err
-		}
-		return note(a, same, left)
-	}, nil
+	return copying(ctx, p, func(tx pgx.Tx, a *action.Act, page []*machine.Record) error {
+		return replayAll(ctx, tx, page, a.ID, by)
+	}), refuseReplay(all, p.lanes()...)
 }
 
 func replayAll(ctx context.Context, tx pgx.Tx, messages []*machine.Record, operation int64, by machine.Operator) error {

@@ -126,10 +126,7 @@ func newestOfStaleKeys(ctx context.Context, db machine.DB, operation int64, lane
 		if m.Stopped && !strings.HasSuffix(m.SubjectRef, ownSuffix) {
 			return
 		}
-		var r machine.Record
-		r.ID = m.ID
-		r.SubjectRef = m.SubjectRef
-		ends[m.Key] = ends[m.Key].with(arrival{id: m.ID, place: originalOf(&r), firstAttempt: m.FirstAttempt})
+		ends[m.Key] = ends[m.Key].with(arrival{id: m.ID, place: originalByRef(m.ID, m.SubjectRef), firstAttempt: m.FirstAttempt})
 	})
 	var ids []int64
 	for end := range maps.Values(ends) {

@@ -14,19 +14,18 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// resend replaces locked items with copies.
-func resend(ctx context.Context, tx pgx.Tx, items []machine.Recovery, by machine.Operator) error {
-	return inOldOrder(ctx, tx, items, func(page []*machine.Record) error {
-		var copies []Successor
-		for _, r := range page {
-			s := (&Correction{}).succeed(r)
-			if s.Problem != "" {
-				return fmt.Errorf("item %d: %s: run the preview again", r.ID, s.Problem)
-			}
-			copies = append(copies, s)
+// copying returns the step that locks the next items of a preview, and has enqueue copy them, a page at a time.
+func copying(ctx context.Context, p *Preview, enqueue func(pgx.Tx, *action.Act, []*machine.Record) error) action.Step {
+	return func(tx pgx.Tx, a *action.Act) error {
+		same, left, err := action.TakeShown(ctx, tx, p.Token, p.digests)
+		if err == nil {
+			err = inOldOrder(ctx, tx, same, func(page []*machine.Record) error { return enqueue(tx, a, page) })
 		}
-		return replaceAll(ctx, tx, copies, by)
-	})
+		if err != nil {
+			return err
+		}
+		return note(a, same, left)
+	}
 }
 
 // inOldOrder calls do for pages of locked items. One that is itself a copy has the place of its original.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -23,18 +24,12 @@ func answerable(p problem.Case) bool { return len(p.Kind().Answers) > 0 }
 // inspectForRelays returns the problems that leave usage unbilled or have answers, while no relay looks for them, or
 // none has since a person last acted.
 func (db *Database) inspectForRelays(ctx context.Context, slot string, acted time.Time) []problem.Case {
-	if last := db.cache.inspection.Load(); last != nil && last.acted.Equal(acted) && time.Since(last.at) < queue.LookBusy {
-		return last.problems
-	}
-	shared, done := forAllReaders(ctx)
-	defer done()
-	found := problem.Find(shared, queue.Quick(queue.Sources(db, db.Settings, slot))...)
-	problems := slices.DeleteFunc(found, func(p problem.Case) bool {
-		return !p.Unbilled && !answerable(p) && !p.Is(problem.Failed)
+	// Its only error is that the reader has left.
+	problems, _ := db.inspection.get(ctx, fmt.Sprint(acted.UnixMicro()), queue.LookBusy, func(shared context.Context) ([]problem.Case, error) {
+		found := problem.Find(shared, queue.Quick(queue.Sources(db, db.Settings, slot))...)
+		needless := func(p problem.Case) bool { return !p.Unbilled && !answerable(p) && !p.Is(problem.Failed) }
+		return slices.DeleteFunc(found, needless), ctx.Err()
 	})
-	if ctx.Err() == nil {
-		db.cache.inspection.Store(&ownInspection{at: time.Now(), acted: acted, problems: problems})
-	}
 	return problems
 }
 
@@ -70,19 +65,14 @@ func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (p
 	if len(lanes) == 0 {
 		return nil, nil, nil
 	}
-	sums := db.cache.items.Load()
-	if sums == nil || sums.queue != queue {
-		lanes = slices.DeleteFunc(lanes, func(lane string) bool { return !f.types.bills(lane) })
-		shared, done := forAllReaders(ctx)
-		defer done()
-		items, err := unbilled.ReadItems(shared, db, lanes)
-		if err != nil {
-			return nil, nil, err
-		}
-		sums = &itemSums{queue: queue, items: items}
-		db.cache.items.Store(sums)
+	const untilItChanges = math.MaxInt64
+	items, err := db.queuedItems.get(ctx, queue, untilItChanges, func(ctx context.Context) ([]unbilled.Items, error) {
+		return unbilled.ReadItems(ctx, db, f.billingLanes(lanes))
+	})
+	if err != nil {
+		return nil, nil, err
 	}
-	for _, i := range sums.items {
+	for _, i := range items {
 		if !owed[[2]string{i.State, i.Reason}] {
 			continue
 		}
@@ -110,11 +100,14 @@ func (db *Database) behindParts(ctx context.Context, f *Flow, waiting *Waiting) 
 	for _, g := range waiting.Groups {
 		lanes = append(lanes, g.Lanes...)
 	}
-	lanes = slices.DeleteFunc(lanes, func(lane string) bool { return !f.types.bills(lane) })
-	if len(lanes) == 0 {
+	if lanes = f.billingLanes(lanes); len(lanes) == 0 {
 		return nil, nil
 	}
 	return unbilled.ReadBehind(ctx, db, lanes)
+}
+
+func (f *Flow) billingLanes(among []string) []string {
+	return slices.DeleteFunc(among, func(lane string) bool { return !f.types.bills(lane) })
 }
 
 // nameTenants adds the tenants' names. If those can't be read, their keys have to do.
@@ -124,18 +117,16 @@ func (db *Database) nameTenants(ctx context.Context, usage unbilled.Usage) {
 		return
 	}
 	slices.Sort(keys)
-	known := db.cache.names.Load()
-	if known == nil || time.Since(known.at) > namesFor || !slices.Equal(known.keys, keys) {
-		shared, done := forAllReaders(ctx)
-		defer done()
-		names, err := unbilled.ReadTenantNames(shared, db, keys)
-		if err != nil && !pgerr.Missing(err) {
-			return
+	names, err := db.tenantNames.get(ctx, fmt.Sprintf("%q", keys), 10*time.Minute, func(ctx context.Context) (unbilled.TenantNames, error) {
+		names, err := unbilled.ReadTenantNames(ctx, db, keys)
+		if pgerr.Missing(err) {
+			err = nil
 		}
-		known = &knownNames{at: time.Now(), keys: keys, names: names}
-		db.cache.names.Store(known)
+		return names, err
+	})
+	if err == nil {
+		usage.SetTenantNames(names)
 	}
-	usage.SetTenantNames(known.names)
 }
 
 // meterOf returns weir's name for a provider's meter. One that none or several of weir's meters feed keeps its own.

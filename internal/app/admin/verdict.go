@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
@@ -35,11 +36,11 @@ func (o *Overview) harm() string {
 	twice := deref(o.Twice)
 	switch {
 	case lost > 0 && twice > 0:
-		return agreeing(lost, "row is", "rows are") + " lost, and " + agreeing(twice, "item", "items") + " may be billed twice."
+		return units.Agreeing(lost, "row is", "rows are") + " lost, and " + units.Plural(twice, "item") + " may be billed twice."
 	case lost > 0:
-		return agreeing(lost, "row is", "rows are") + " lost."
+		return units.Agreeing(lost, "row is", "rows are") + " lost."
 	case twice > 0:
-		return agreeing(twice, "item", "items") + " may be billed twice."
+		return units.Plural(twice, "item") + " may be billed twice."
 	case slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(payers.Doubling) && p.Severity == problem.Ticket }):
 		return "Two subscriptions bill the same usage."
 	case o.Invoices.Differ() != "":

@@ -157,14 +157,6 @@ func printOutOfOrder(w kit.Text, o *admin.OutOfOrder) {
 	}
 }
 
-// twiceFlag returns the flag that accepts a repeat, by the name that fits the lane.
-func twiceFlag(fate admin.Fate) string {
-	if fate == admin.Delivered {
-		return "--may-arrive-twice"
-	}
-	return "--may-bill-twice"
-}
-
 func printMore(w kit.Text, n int) {
 	if n > 0 {
 		w.Say("… and %d more", n)
