@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // Cost is the CPU time, memory and system calls that a process has used since it began.
@@ -68,6 +71,18 @@ func ThreadCPU(pid int) (took time.Duration, err error) {
 		_, err = fmt.Sscan(string(line), &took)
 	}
 	return took, err
+}
+
+// BackendCPU returns the CPU time that the backend of a connection uses while do runs.
+func BackendCPU(conn *pgx.Conn, do func() error) (time.Duration, error) {
+	pid := int(conn.PgConn().PID())
+	before, err := ThreadCPU(pid)
+	if err != nil {
+		return 0, err
+	}
+	err = do()
+	after, unread := ThreadCPU(pid)
+	return after - before, errors.Join(err, unread)
 }
 
 // OwnCPU returns the CPU time of the calling process.

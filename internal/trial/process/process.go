@@ -10,11 +10,15 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/postgres"
@@ -28,7 +32,7 @@ type Relay struct {
 	err     error // valid after done
 }
 
-// Options are the options of Start.
+// Options say how weir is run, as a relay or for a command.
 type Options struct {
 	Program string    // weir's executable
 	Config  string    // its configuration file
@@ -41,11 +45,51 @@ type Options struct {
 
 // Start runs a relay.
 func Start(o Options) (*Relay, error) {
-	command := exec.Command(o.Program, append([]string{"run", "--config", o.Config}, o.Args...)...)
+	command := o.Command(context.Background(), append([]string{"run", "--config", o.Config}, o.Args...)...)
 	command.Stdout, command.Stderr = o.Log, o.Log
-	// No request for loopback takes a proxy, so this one stops only a relay that falls back on a real provider.
-	command.Env = append([]string{"HOME=" + o.Home, "HTTPS_PROXY=http://127.0.0.1:1", "AWS_EC2_METADATA_DISABLED=true"}, o.Env...)
 	return launch(command, o.Listen)
+}
+
+// StartListening is Start with a free address in place of http.listen.
+func StartListening(o Options) (_ *Relay, err error) {
+	if o.Listen, err = FreeAddress(); err != nil {
+		return nil, err
+	}
+	o.Args = append(o.Args, "--set", "http.listen="+o.Listen)
+	return Start(o)
+}
+
+// Command returns a command of the program, with its environment.
+func (o Options) Command(ctx context.Context, args ...string) *exec.Cmd {
+	command := exec.CommandContext(ctx, o.Program, args...)
+	// No request for loopback takes a proxy, so this one stops only a process that falls back on a real provider.
+	command.Env = append([]string{"HOME=" + o.Home, "HTTPS_PROXY=http://127.0.0.1:1", "AWS_EC2_METADATA_DISABLED=true"}, o.Env...)
+	return command
+}
+
+// Run runs a command in Home, where it finds weir.yaml, and returns all that it has printed.
+func (o Options) Run(ctx context.Context, args ...string) (_ string, err error) {
+	command := o.Command(ctx, args...)
+	command.Dir = o.Home
+	if command.Path, err = filepath.Abs(command.Path); err != nil { // or it would count from Home
+		return "", err
+	}
+	out, err := command.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
+	}
+	return string(out), err
+}
+
+var previewToken = regexp.MustCompile(`--token (\S+)`)
+
+// Migrate runs weir migrate up, and confirms the settings that it first previews.
+func (o Options) Migrate(ctx context.Context) error {
+	preview, err := o.Run(ctx, "migrate", "up") // a preview exits with 3
+	if token := previewToken.FindStringSubmatch(preview); token != nil {
+		_, err = o.Run(ctx, "migrate", "up", "--yes", "--token", token[1])
+	}
+	return err
 }
 
 // StartOther runs another program than weir, which a benchmark compares it with. It has no status and no metrics.
@@ -112,17 +156,38 @@ func (r *Relay) Ended() error {
 	}
 }
 
+// Streams reports whether the relay reads the WAL.
+func (r *Relay) Streams(ctx context.Context) bool {
+	s, err := r.Status(ctx)
+	return err == nil && s.Stream.Mode == "streaming"
+}
+
 // AwaitStreaming waits until the relay streams.
 func (r *Relay) AwaitStreaming(ctx context.Context) error {
-	return r.Await(ctx, func() (bool, error) {
-		s, err := r.Status(ctx)
-		return err == nil && s.Stream.Mode == "streaming", nil
+	return r.Await(ctx, func() (bool, error) { return r.Streams(ctx), nil })
+}
+
+// Database is a pool, a connection or a transaction.
+type Database interface {
+	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
+}
+
+// AwaitTrue polls a query while the relay runs, until it returns true.
+func (r *Relay) AwaitTrue(ctx context.Context, db Database, sql string, args ...any) error {
+	return r.Await(ctx, func() (yes bool, err error) {
+		err = db.QueryRow(ctx, sql, args...).Scan(&yes)
+		return yes, err
 	})
 }
 
 // Await polls a condition while the relay runs.
 func (r *Relay) Await(ctx context.Context, condition func() (bool, error)) error {
-	return wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
+	return r.AwaitEvery(ctx, 20*time.Millisecond, condition)
+}
+
+// AwaitEvery is Await with another interval.
+func (r *Relay) AwaitEvery(ctx context.Context, interval time.Duration, condition func() (bool, error)) error {
+	return wait.Until(ctx, interval, func() (bool, error) {
 		if err := r.Ended(); err != nil {
 			return false, err
 		}
