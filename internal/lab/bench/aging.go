@@ -5,11 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"net/http"
 	"net/url"
-	"os"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
@@ -38,9 +36,7 @@ func MeasureAging(ctx context.Context, o AgingOptions) (*Aging, error) {
 	if o.URL != "" || o.Prefill > 0 {
 		return nil, errors.New("aging sets the clock of a private cluster, and fills it: leave out the database and --prefill")
 	}
-	settings := map[string]string{"full_page_writes": "on", "autovacuum": "off", "max_wal_size": "8GB"}
-	maps.Copy(settings, o.Settings)
-	o.Settings = settings
+	o.Default(map[string]string{"full_page_writes": "on", "autovacuum": "off", "max_wal_size": "8GB"})
 	report := &Aging{}
 	for _, n := range o.Customers {
 		if n < 1 {
@@ -51,7 +47,7 @@ func MeasureAging(ctx context.Context, o AgingOptions) (*Aging, error) {
 			return nil, err
 		}
 		a := ager{business: c, perDay: n * o.Daily, size: &AgingSize{Customers: n}}
-		if err := errors.Join(a.live(ctx), c.close()); err != nil {
+		if err := errors.Join(a.live(ctx), c.cleanup.Close()); err != nil {
 			return nil, fmt.Errorf("%d customers: %w", n, err)
 		}
 		report.Sizes = append(report.Sizes, a.size)
@@ -110,10 +106,9 @@ CREATE TRIGGER own_request BEFORE UPDATE ON weir.deliveries FOR EACH ROW
 
 // begin subscribes the customers. The settings are the defaults, except that each step's backlog takes the stream at once.
 func (a *ager) begin(ctx context.Context) (err error) {
-	settings := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q, stream: true}}}\n",
-		a.URL, stage.Key, a.api.URL)
+	stripe := fmt.Sprintf("key: %s, url: %q, stream: true", stage.Key, a.api.URL)
 	meter := url.Values{"display_name": {"tokens"}, "event_name": {"tokens"}, "default_aggregation[formula]": {"sum"}}
-	err = errors.Join(os.WriteFile(a.Path("weir.yaml"), settings, 0o600), stage.Execute(ctx, a.URL, ownRequestsSQL),
+	err = errors.Join(a.writeGuideSettings(a.URL, stripe, ""), stage.Execute(ctx, a.URL, ownRequestsSQL),
 		a.stripe.Call(http.MethodPost, "/v1/billing/meters", meter, &struct{}{}))
 	if err != nil {
 		return err
@@ -178,30 +173,25 @@ func (a *ager) runAt(ctx context.Context, at time.Time) error {
 	if err := errors.Join(a.clock.Jump(at), a.exec(ctx, `UPDATE weir.home SET seen_at = now()`)); err != nil {
 		return err
 	}
-	relay, err := process.Start(process.Options{
-		Program: a.Options.Program, Config: a.Path("weir.yaml"), Home: a.Dir, Log: a.Options.Log, Args: []string{"--once"},
-	})
+	once := a.Weir()
+	once.Args = []string{"--once"}
+	relay, err := process.Start(once)
 	if err != nil {
 		return err
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- relay.Wait() }()
 	var last process.Cost
-	for {
+	err = wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
 		if cost, err := relay.Cost(); err == nil && cost.MaxRSS > 0 { // else it has just ended
 			last = cost
 		}
-		select {
-		case err := <-ended:
-			a.size.RelayCPU += last.CPU.Seconds()
-			a.size.MaxRSS = max(a.size.MaxRSS, last.MaxRSS)
-			return err
-		default:
-		}
-		if err := wait.For(ctx, 20*time.Millisecond); err != nil {
-			return errors.Join(err, relay.Kill())
-		}
+		return relay.Ended() != nil, nil
+	})
+	if err != nil {
+		return errors.Join(err, relay.Kill())
 	}
+	a.size.RelayCPU += last.CPU.Seconds()
+	a.size.MaxRSS = max(a.size.MaxRSS, last.MaxRSS)
+	return relay.Wait()
 }
 
 func (a *ager) serverCPU(ctx context.Context) (time.Duration, error) {

@@ -72,31 +72,18 @@ func sumOf(tables map[string]float64) (bytes float64) {
 }
 
 // Rows returns the lines of the report, with a column for each size.
-func (a *Aging) Rows() (rows [][]string) {
+func (a *Aging) Rows() [][]string {
 	last := a.Sizes[len(a.Sizes)-1]
-	add := func(name string, cell func(*AgingSize) string, more ...string) {
-		row := []string{name}
-		for _, s := range a.Sizes {
-			row = append(row, cell(s))
-		}
-		rows = append(rows, append(row, more...))
-	}
-	figure := func(name string, most float64, of func(*AgingSize) float64) {
-		var verdict []string
-		if most > 0 {
-			verdict = append(verdict, measure.GoalWords("≤", most, of(last) <= most))
-		}
-		add(name, func(s *AgingSize) string { return fmt.Sprintf("%.0f", of(s)) }, verdict...)
-	}
+	t := sideBySide[*AgingSize]{cases: a.Sizes, judged: last}
 	disk := func(name string, most float64, of func(*AgingSize) (tables map[string]float64, items int)) {
-		figure(name, most, func(s *AgingSize) float64 {
+		t.atMost(most, name, "%.0f", func(s *AgingSize) float64 {
 			tables, items := of(s)
 			return measure.Ratio(sumOf(tables), float64(items))
 		})
 		all, items := of(last)
 		for table, bytes := range sorted.Map(all) {
 			if bytes >= float64(items) {
-				figure("  "+table, 0, func(s *AgingSize) float64 {
+				t.figure("  "+table, "%.0f", func(s *AgingSize) float64 {
 					tables, items := of(s)
 					return measure.Ratio(tables[table], float64(items))
 				})
@@ -104,14 +91,14 @@ func (a *Aging) Rows() (rows [][]string) {
 		}
 	}
 	wal := func(name string, of func(AgingWAL) float64) {
-		figure(name, 0, func(s *AgingSize) float64 { return of(s.WAL) / float64(s.Items) })
+		t.figure(name, "%.0f", func(s *AgingSize) float64 { return of(s.WAL) / float64(s.Items) })
 	}
 
-	add("customers; items", func(s *AgingSize) string { return fmt.Sprintf("%d; %d", s.Customers, s.Items) })
+	t.add("customers; items", func(s *AgingSize) string { return fmt.Sprintf("%d; %d", s.Customers, s.Items) })
 	disk("bytes for an item over three days old", 150, func(s *AgingSize) (map[string]float64, int) { return s.Aged, s.Packed })
 	disk("bytes once keep has passed", 70, func(s *AgingSize) (map[string]float64, int) { return s.Removed, s.Items })
-	figure("bytes of all younger items, over a day's items", 0, func(s *AgingSize) float64 { return s.YoungBytes })
-	add("indexes that an insert writes at random", func(s *AgingSize) string {
+	t.figure("bytes of all younger items, over a day's items", "%.0f", func(s *AgingSize) float64 { return s.YoungBytes })
+	t.add("indexes that an insert writes at random", func(s *AgingSize) string {
 		return fmt.Sprint(len(s.RandomIndexes))
 	}, measure.GoalWords("≤", 1, len(last.RandomIndexes) <= 1), strings.Join(slices.Sorted(slices.Values(last.RandomIndexes)), " "))
 	wal("WAL for an item", func(w AgingWAL) float64 { return w.Relay + w.Vacuum + w.Images })
@@ -119,7 +106,7 @@ func (a *Aging) Rows() (rows [][]string) {
 	wal("  images of random index pages, by calculation", func(w AgingWAL) float64 { return w.Images })
 	wal("  packing", func(w AgingWAL) float64 { return w.Packing })
 	wal("  vacuum", func(w AgingWAL) float64 { return w.Vacuum })
-	add("CPU seconds: Postgres + the relay", func(s *AgingSize) string { return fmt.Sprintf("%.1f + %.1f", s.ServerCPU, s.RelayCPU) })
-	figure("the relay's MiB", 0, func(s *AgingSize) float64 { return float64(s.MaxRSS >> 20) })
-	return rows
+	t.add("CPU seconds: Postgres + the relay", func(s *AgingSize) string { return fmt.Sprintf("%.1f + %.1f", s.ServerCPU, s.RelayCPU) })
+	t.figure("the relay's MiB", "%.0f", func(s *AgingSize) float64 { return float64(s.MaxRSS >> 20) })
+	return t.rows
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
@@ -25,26 +26,23 @@ func (r *usageRig) catchUpUsage(ctx context.Context, rows int) (c CatchUp, err e
 	if err := r.addBacklog(ctx, rows); err != nil {
 		return c, err
 	}
-	var bare []float64
-	group := func() error {
-		r.Step("adding them up with a bare GROUP BY")
-		rate, err := r.groupBy(ctx, "true")
-		bare = append(bare, rate)
-		return err
-	}
-	if err := group(); err != nil {
+	before, err := r.groupAll(ctx)
+	if err != nil {
 		return c, err
 	}
 	r.Step("starting a relay with this backlog")
 	if c.Weir, err = r.countBacklog(ctx, rows); err != nil {
 		return c, err
 	}
-	if err := group(); err != nil {
-		return c, err
-	}
-	c.GroupBy = median(bare)
+	after, err := r.groupAll(ctx)
+	c.GroupBy = (before + after) / 2
 	c.Ratio = measure.Ratio(c.Weir, c.GroupBy)
-	return c, nil
+	return c, err
+}
+
+func (r *usageRig) groupAll(ctx context.Context) (float64, error) {
+	r.Step("adding them up with a bare GROUP BY")
+	return r.groupBy(ctx, "true")
 }
 
 // addBacklog commits a hundred rows at a time.
@@ -98,8 +96,8 @@ SELECT sum(n)::float8, sum(total) -- the planner drops a sum that nobody reads
 // countBacklog returns how many rows a second a relay counts, from the beginning of its first cut to the commit of its
 // last one. A relay writes its meters right before the first cut, if weir.meters differs.
 func (r *usageRig) countBacklog(ctx context.Context, rows int) (rate float64, err error) {
-	if _, err := r.Pool.Exec(ctx, `UPDATE weir.meters SET max_series = 1 WHERE meter = 'requests'`); err != nil {
-		return 0, fmt.Errorf("change the meter: %w", err)
+	if err := r.Exec(ctx, "change the meter", `UPDATE weir.meters SET max_series = 1 WHERE meter = 'requests'`); err != nil {
+		return 0, err
 	}
 	relay, err := r.Launch(ctx, usageRelay)
 	if err != nil {
@@ -109,13 +107,9 @@ func (r *usageRig) countBacklog(ctx context.Context, rows int) (rate float64, er
 	if err := r.counted(ctx, relay); err != nil {
 		return 0, err
 	}
-	var seconds float64
-	err = r.Pool.QueryRow(ctx, `
+	seconds, err := fetch.Value[float64](ctx, r.Pool, "read how long the backlog took", `
 SELECT extract(epoch FROM pg_xact_commit_timestamp(c.xmin) - pg_xact_commit_timestamp(m.xmin))::float8
   FROM weir.cursors c, weir.meters m
- WHERE c.source = 'usage' AND m.meter = 'requests'`).Scan(&seconds)
-	if err != nil {
-		return 0, fmt.Errorf("read how long the backlog took: %w", err)
-	}
-	return measure.Ratio(float64(rows), seconds), nil
+ WHERE c.source = 'usage' AND m.meter = 'requests'`)
+	return measure.Ratio(float64(rows), seconds), err
 }

@@ -27,7 +27,7 @@ func (m *heating) behind(ctx context.Context) (all []Behind, err error) {
 		return nil, nil
 	}
 	for _, hot := range []int{1, 10} {
-		var inserts, waits, ratios, streams []float64
+		var inserts, waits, streams []float64
 		for round := range m.options.Rounds {
 			name := fmt.Sprintf("behind_%d_%d", hot, round)
 			m.Step(fmt.Sprintf("turn %d: one item behind a bulk of %d customers", round, hot))
@@ -35,7 +35,7 @@ func (m *heating) behind(ctx context.Context) (all []Behind, err error) {
 			if err != nil {
 				return nil, err
 			}
-			inserts, waits, ratios = append(inserts, measure.Milliseconds(insert)), append(waits, measure.Milliseconds(waited)), append(ratios, measure.Ratio(measure.Milliseconds(waited), measure.Milliseconds(insert)))
+			inserts, waits = append(inserts, measure.Milliseconds(insert)), append(waits, measure.Milliseconds(waited))
 			if insert, waited, err = m.behindInStream(ctx, name+"_bare", hot); err != nil {
 				return nil, err
 			}
@@ -45,7 +45,7 @@ func (m *heating) behind(ctx context.Context) (all []Behind, err error) {
 				return nil, err
 			}
 		}
-		all = append(all, Behind{m.options.Behind / hot * hot, hot, median(inserts), median(waits), median(ratios), median(streams)})
+		all = append(all, Behind{m.options.Behind / hot * hot, hot, median(inserts), median(waits), median(ratios(waits, inserts)), median(streams)})
 	}
 	return all, nil
 }
@@ -61,12 +61,9 @@ func (m *heating) bulkAndOne(ctx context.Context, lane string, hot int) (insert 
 }
 
 func (m *heating) behindInRelay(ctx context.Context, lane string, hot int) (insert, waited time.Duration, err error) {
-	p, err := measure.Serve(burstLatency)
-	if err != nil {
-		return 0, 0, err
-	}
+	p := measure.Serve(burstLatency)
 	defer p.Close()
-	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(p.Address, 64)})
+	relay, err := m.startSending(ctx, lane, p)
 	if err != nil {
 		return 0, 0, err
 	}

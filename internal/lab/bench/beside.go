@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
 )
@@ -28,17 +30,14 @@ const (
 
 // beside delivers items while producers insert usage.
 func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, err error) {
-	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice, Rounds: o.Rounds}}
-	if m.provider, err = measure.Serve(0); err != nil {
+	m := &latencies{rig: r.rig, options: LatencyOptions{Rate: besideItems, Slice: o.Slice, Rounds: o.Rounds}, provider: measure.Serve(0)}
+	defer m.provider.Close()
+	if err := r.Exec(ctx, "create a table", `CREATE UNLOGGED TABLE IF NOT EXISTS weir.bench_ignored (LIKE weir.usage INCLUDING ALL)`); err != nil {
 		return nil, err
 	}
-	defer m.provider.Close()
-	if _, err := r.Pool.Exec(ctx, `CREATE UNLOGGED TABLE IF NOT EXISTS weir.bench_ignored (LIKE weir.usage INCLUDING ALL)`); err != nil {
-		return nil, fmt.Errorf("create a table: %w", err)
-	}
-	defer r.Pool.Exec(context.WithoutCancel(ctx), `DROP TABLE weir.bench_ignored`) //nolint:errcheck // the next run drops it
+	defer r.drop(ctx, `DROP TABLE weir.bench_ignored`, &err)
 	err = r.whileCounting(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64), Usage: usageRelay.Usage}, func(relay *process.Relay) error {
-		if err := errors.Join(r.tidy(ctx), r.Vacuum(ctx), m.load(ctx, measure.WeirLane, "warm-up", m.items(), nil)); err != nil {
+		if err := errors.Join(r.tidy(ctx), r.Vacuum(ctx), m.load(ctx, measure.WeirLane, "warm-up", besideItems, m.items())); err != nil {
 			return err
 		}
 		b, err := r.besideRate(ctx, m, relay, besideRows)
@@ -51,18 +50,19 @@ func (r *usageRig) beside(ctx context.Context, o UsageOptions) (all []Beside, er
 // besideRate delivers items in turns: without usage, beside rows that weir ignores, and beside those that it counts.
 func (r *usageRig) besideRate(ctx context.Context, m *latencies, relay *process.Relay, offered float64) (Beside, error) {
 	var rates []float64
+	var alone, ignored, counted turns
 	kinds := []struct {
 		name      string
-		found     turns
+		found     *turns
 		meanwhile func(context.Context) error
 	}{
-		{"alone", newTurns(r.Server), nil},
-		{"ignored", newTurns(r.Server), func(ctx context.Context) error {
+		{"alone", &alone, func(context.Context) error { return nil }},
+		{"ignored", &ignored, func(ctx context.Context) error {
 			apart := usageRig{rig: r.rig} // these rows belong in no window
 			_, err := apart.ingest(ctx, hundreds("weir.bench_ignored"), m.options.Slice, offered)
 			return err
 		}},
-		{"counted", newTurns(r.Server), func(ctx context.Context) error {
+		{"counted", &counted, func(ctx context.Context) error {
 			rate, err := r.ingest(ctx, ways[0], m.options.Slice, offered)
 			rates = append(rates, rate)
 			return err
@@ -72,15 +72,18 @@ func (r *usageRig) besideRate(ctx context.Context, m *latencies, relay *process.
 	for turn := range m.options.Rounds * len(kinds) {
 		k := &kinds[turn%len(kinds)]
 		name := fmt.Sprintf("%s-%.0f-%d", k.name, offered, turn)
-		if err := m.load(ctx, measure.WeirLane, name, m.items(), k.meanwhile); err != nil {
+		group, both := errgroup.WithContext(ctx)
+		group.Go(func() error { return k.meanwhile(both) })
+		group.Go(func() error { return m.load(both, measure.WeirLane, name, besideItems, m.items()) })
+		if err := group.Wait(); err != nil {
 			return Beside{}, err
 		}
-		if err := errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, &k.found)); err != nil {
+		if err := errors.Join(m.settled(ctx, relay), r.counted(ctx, relay), m.collect(ctx, name, k.found)); err != nil {
 			return Beside{}, err
 		}
 	}
 	b := Beside{Offered: offered, Rate: median(rates),
-		Alone: kinds[0].found.arrived.Summary(), Ignored: kinds[1].found.arrived.Summary(), Counted: kinds[2].found.arrived.Summary()}
+		Alone: alone.arrived.Summary(), Ignored: ignored.arrived.Summary(), Counted: counted.arrived.Summary()}
 	b.Ratio = measure.Ratio(b.Counted.P50, b.Alone.P50)
 	return b, nil
 }

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/measure"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Burst is how fast the items of one commit leave, each of another customer. A burst lasts from its commit until the
@@ -98,10 +96,7 @@ func (m *heating) bursts(ctx context.Context) (all []Burst, err error) {
 
 // burst returns how long a new relay takes for its first burst, and for its second.
 func (m *heating) burst(ctx context.Context, lane string, limits laneLimits) (took [2]time.Duration, err error) {
-	p, err := measure.Serve(burstLatency)
-	if err != nil {
-		return took, err
-	}
+	p := measure.Serve(burstLatency)
 	defer p.Close()
 	settings := measure.StripeLane(p.Address, limits.Concurrency)
 	if limits.Rate > 0 {
@@ -151,24 +146,18 @@ func poll(ctx context.Context, done func() bool) error {
 
 // bareBurst returns how long n calls take with a goroutine for each slot.
 func bareBurst(ctx context.Context, limits laneLimits, n int) (took time.Duration, err error) {
-	p, err := measure.Serve(burstLatency)
-	if err != nil {
-		return 0, err
-	}
+	p := measure.Serve(burstLatency)
 	defer p.Close()
-	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: limits.Concurrency}}
+	client := newBareClient(p, &http.Transport{MaxIdleConnsPerHost: limits.Concurrency})
 	defer client.CloseIdleConnections()
-	f := floor{client: client, target: "http://" + p.Address + "/v1/billing/meter_events"}
-	items := make([]machine.Item, n)
 	var next atomic.Int64
 	var slots errgroup.Group
 	bucket, began := limits.bucket(), time.Now()
 	for range limits.Concurrency {
 		slots.Go(func() error {
 			for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
-				binary.BigEndian.PutUint64(items[i].Identity[:], uint64(i))
 				time.Sleep(bucket.Reserve().Delay())
-				if err := f.post(ctx, &items[i]); err != nil {
+				if err := client.post(ctx, i); err != nil {
 					return err
 				}
 			}
@@ -176,8 +165,7 @@ func bareBurst(ctx context.Context, limits laneLimits, n int) (took time.Duratio
 		})
 	}
 	err = slots.Wait()
-	for i := range items {
-		entry, _ := p.Entry(items[i].Identifier())
+	for entry := range p.Entries() {
 		took = max(took, entry.FirstReceived.Sub(began)+burstLatency)
 	}
 	return took, err

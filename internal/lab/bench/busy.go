@@ -13,8 +13,8 @@ import (
 
 // busy measures the latency beside the application's bulk.
 func (m *latencies) busy(ctx context.Context) (*Busy, error) {
-	all := measure.NewHistogram()
-	var inserts, ratios []float64
+	var all measure.Histogram
+	var inserts, p99 []float64
 	for round := range m.options.Rounds {
 		name := fmt.Sprint("busy.", round)
 		m.Step(fmt.Sprintf("turn %d: beside an INSERT of %d rows", round, m.options.Busy))
@@ -22,15 +22,15 @@ func (m *latencies) busy(ctx context.Context) (*Busy, error) {
 		if err != nil {
 			return nil, err
 		}
-		turn := measure.NewHistogram()
+		var turn measure.Histogram
 		for _, a := range arrivals {
 			turn.Add(a.Arrived)
 			all.Add(a.Arrived)
 		}
 		inserts = append(inserts, measure.Milliseconds(insert))
-		ratios = append(ratios, measure.Ratio(turn.Summary().P99, measure.Milliseconds(insert)))
+		p99 = append(p99, turn.Summary().P99)
 	}
-	return &Busy{Rows: m.options.Busy, Rate: busyRate, Insert: median(inserts), Weir: all.Summary(), Ratio: median(ratios)}, nil
+	return &Busy{Rows: m.options.Busy, Rate: busyRate, Insert: median(inserts), Weir: all.Summary(), Ratio: median(ratios(p99, inserts))}, nil
 }
 
 // besideBulk is one turn of busy. The items and the bulk begin together.
@@ -38,7 +38,7 @@ func (m *latencies) besideBulk(ctx context.Context, name string) (insert time.Du
 	if err := m.DropSlot(ctx); err != nil { // or the relay would read the last turn's bulk first
 		return 0, nil, err
 	}
-	relay, err := m.Start(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64)})
+	relay, err := m.startSending(ctx, measure.WeirLane, m.provider)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -49,10 +49,7 @@ func (m *latencies) besideBulk(ctx context.Context, name string) (insert time.Du
 	if _, err := m.Pool.Exec(ctx, `CREATE TABLE public.weir_bench_application (id bigint, note text)`); err != nil {
 		return 0, nil, err
 	}
-	defer func() {
-		_, dropped := m.Pool.Exec(context.WithoutCancel(ctx), `DROP TABLE public.weir_bench_application`)
-		err = errors.Join(err, dropped)
-	}()
+	defer m.drop(ctx, `DROP TABLE public.weir_bench_application`, &err)
 	group, both := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		began := time.Now()
@@ -62,7 +59,7 @@ INSERT INTO public.weir_bench_application SELECT g, 'row ' || g FROM generate_se
 		return err
 	})
 	group.Go(func() error {
-		_, err := m.produce(both, measure.WeirLane, name, busyRate, max(1, int(busyRate*m.options.Slice.Seconds())), 1)
+		_, err := m.produce(both, measure.WeirLane, name, busyRate, max(1, int(busyRate*m.options.Slice.Seconds())))
 		return err
 	})
 	if err := group.Wait(); err != nil {
@@ -80,11 +77,10 @@ INSERT INTO public.weir_bench_application SELECT g, 'row ' || g FROM generate_se
 func (m *latencies) started(ctx context.Context) (_ *Started, err error) {
 	m.Step(fmt.Sprintf("a start on a backlog of %d items", m.options.Backlog))
 	const lane = "backlog"
-	settings := measure.RelaySettings{Name: lane, Lane: measure.StripeLane(m.provider.Address, 64)}
 	if err := m.DropSlot(ctx); err != nil {
 		return nil, err
 	}
-	earlier, err := m.Start(ctx, settings) // leaves a slot, which has the backlog
+	earlier, err := m.startSending(ctx, lane, m.provider) // leaves a slot, which has the backlog
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +92,7 @@ func (m *latencies) started(ctx context.Context) (_ *Started, err error) {
 		return nil, err
 	}
 	insert := time.Since(began)
-	relay, err := m.Start(ctx, settings)
+	relay, err := m.startSending(ctx, lane, m.provider)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // CompanyOptions are the options of MeasureCompany.
@@ -47,7 +48,7 @@ func MeasureCompany(ctx context.Context, o CompanyOptions) (*Company, error) {
 		if err = c.live(ctx, size, o.Quick || report.RenewalOnly, report.RenewalOnly); err != nil {
 			err = fmt.Errorf("%w\nThe server's log ends:\n%s", err, c.Cluster.LogTail())
 		}
-		if err := errors.Join(err, c.close()); err != nil {
+		if err := errors.Join(err, c.cleanup.Close()); err != nil {
 			return nil, fmt.Errorf("%d customers: %w", n, err)
 		}
 		report.Sizes = append(report.Sizes, size)
@@ -122,12 +123,7 @@ func (c *business) live(ctx context.Context, s *CompanySize, quick, renewalOnly 
 		}
 		after = []func() error{func() error { return c.readOutcome(ctx, s) }}
 	}
-	for _, step := range slices.Concat(setup, before, renewing, after) {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
+	return script.InTurn(slices.Concat(setup, before, renewing, after)...)
 }
 
 func (c *business) runPhase(ctx context.Context, p *Phase, hour time.Time, after time.Duration,
@@ -157,9 +153,9 @@ func (c *business) use(ctx context.Context, p *Phase) error {
 }
 
 func (c *business) startRelay() error {
-	relay, err := process.Start(process.Options{
-		Program: c.Options.Program, Config: c.Path("weir.yaml"), Home: c.Dir, Listen: c.listen, Log: c.Options.Log,
-	})
+	o := c.Weir()
+	o.Listen = c.listen
+	relay, err := process.Start(o)
 	if err == nil {
 		c.relay = relay
 	}
@@ -284,20 +280,20 @@ func (c *business) probe(ctx context.Context, p *Phase, do func() error) error {
 	}
 	sql := c.sized(probeSQL)
 	enqueued := map[string]time.Time{}
-	err := beside(ctx, 200*time.Millisecond, func() error {
+	stop := script.Repeat(ctx, 0, 200*time.Millisecond, func() error {
 		var identifier string
 		began := time.Now()
 		err := c.Pool.QueryRow(ctx, sql, len(enqueued)).Scan(&identifier)
 		enqueued[identifier] = began
 		return err
-	}, do)
-	if err != nil {
+	})
+	if err := errors.Join(do(), stop()); err != nil {
 		return err
 	}
 	if err := c.finish(ctx, p); err != nil {
 		return err
 	}
-	h := measure.NewHistogram()
+	var h measure.Histogram
 	for identifier, began := range enqueued {
 		entry, _ := c.stripe.Entry(identifier)
 		if entry.Billed != 1 {
@@ -336,7 +332,7 @@ func (c *business) rest(ctx context.Context, s *CompanySize, quick bool) (err er
 func (c *business) status(ctx context.Context, pages *int64) error {
 	var p Phase
 	err := c.account(ctx, &p, func() error {
-		_, err := c.weir(ctx, "status")
+		_, err := c.Weir().Run(ctx, "status")
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 2 { // it has found that no relay runs
 			return nil
 		}

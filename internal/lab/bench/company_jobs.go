@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // noJob has the statements that name none.
@@ -25,25 +25,6 @@ func jobOf(sql string) string {
 	return noJob
 }
 
-// beside repeats step while do runs, after a pause each time.
-func beside(ctx context.Context, pause time.Duration, step, do func() error) error {
-	if err := step(); err != nil {
-		return err
-	}
-	running, stop := context.WithCancel(ctx)
-	ended := make(chan error)
-	go func() {
-		var err error
-		for err == nil && wait.For(running, pause) == nil {
-			err = step()
-		}
-		ended <- err
-	}()
-	err := do()
-	stop()
-	return errors.Join(err, <-ended)
-}
-
 // account notes what weir's processes cost Postgres and Stripe while do runs.
 func (c *business) account(ctx context.Context, p *Phase, do func() error) error {
 	if err := c.exec(ctx, `SELECT public.pg_stat_statements_reset()`); err != nil {
@@ -56,7 +37,8 @@ func (c *business) account(ctx context.Context, p *Phase, do func() error) error
 	if err := c.sample(ctx, &Phase{Jobs: map[string]*JobCost{}}, used); err != nil {
 		return err
 	}
-	err := beside(ctx, 25*time.Millisecond, func() error { return c.sample(ctx, p, used) }, do)
+	stop := script.Repeat(ctx, 0, 25*time.Millisecond, func() error { return c.sample(ctx, p, used) })
+	err := errors.Join(do(), stop())
 	p.Seconds = time.Since(began).Seconds()
 	p.Requests = c.stripe.Reads() - reads
 	return errors.Join(err, c.readStatements(ctx, p))
@@ -70,8 +52,7 @@ func (c *business) sample(ctx context.Context, p *Phase, used map[int]time.Durat
 	var pid int
 	var streams bool
 	var sql string
-	rows, _ := c.Pool.Query(ctx, backendsSQL, companyRole) // rows has the error
-	_, err := pgx.ForEachRow(rows, []any{&pid, &streams, &sql}, func() error {
+	return fetch.Rows(ctx, c.Pool, "list the backends", backendsSQL, companyRole).Each([]any{&pid, &streams, &sql}, func() error {
 		name := jobOf(sql)
 		if streams {
 			name = "walsender"
@@ -82,7 +63,6 @@ func (c *business) sample(ctx context.Context, p *Phase, used map[int]time.Durat
 		}
 		return nil
 	})
-	return err
 }
 
 const statementsSQL = `
@@ -95,8 +75,7 @@ SELECT query, calls, shared_blks_hit + shared_blks_read, total_exec_time / 1000,
 func (c *business) readStatements(ctx context.Context, p *Phase) error {
 	var s Statement
 	var returned int64
-	rows, _ := c.Pool.Query(ctx, statementsSQL, companyRole) // rows has the error
-	_, err := pgx.ForEachRow(rows, []any{&s.Text, &s.Calls, &s.Pages, &s.Seconds, &returned}, func() error {
+	return fetch.Rows(ctx, c.Pool, "read the statements", statementsSQL, companyRole).Each([]any{&s.Text, &s.Calls, &s.Pages, &s.Seconds, &returned}, func() error {
 		s.Job = jobOf(s.Text)
 		p.job(s.Job).Pages += s.Pages
 		if strings.Contains(s.Text, "SELECT d.id, d.state, d.lease_token") { // the ledger's entries
@@ -109,7 +88,6 @@ func (c *business) readStatements(ctx context.Context, p *Phase) error {
 		}
 		return nil
 	})
-	return err
 }
 
 // statementCPU returns the median CPU time of a statement, in seconds.

@@ -47,42 +47,34 @@ func (c *Company) Err() error {
 }
 
 // Rows returns the lines of the report, with a column for each size.
-func (c *Company) Rows() (rows [][]string) {
-	add := func(name string, cell func(*CompanySize) string, more ...string) {
-		row := []string{name}
-		for _, s := range c.Sizes {
-			row = append(row, cell(s))
-		}
-		rows = append(rows, append(row, more...))
-	}
+func (c *Company) Rows() [][]string {
 	first := c.Sizes[0]
 	last := c.Sizes[len(c.Sizes)-1]
-	add("customers; items", func(s *CompanySize) string { return fmt.Sprintf("%d; %d", s.Customers, s.Items) })
+	t := sideBySide[*CompanySize]{cases: c.Sizes, judged: last}
+	t.add("customers; items", func(s *CompanySize) string { return fmt.Sprintf("%d; %d", s.Customers, s.Items) })
 	for i, p := range last.Phases {
-		add(p.Name, func(s *CompanySize) string {
+		t.add(p.Name, func(s *CompanySize) string {
 			return fmt.Sprintf("%.0f s, %d requests", s.Phases[i].Seconds, s.Phases[i].Requests)
 		})
-		add("  the relay's process", func(s *CompanySize) string {
+		t.add("  the relay's process", func(s *CompanySize) string {
 			return fmt.Sprintf("%d MiB, %.2f CPU s", s.Phases[i].MaxRSS>>20, s.Phases[i].RelayCPU)
 		})
 		for _, name := range slices.Sorted(maps.Keys(p.Jobs)) {
-			add("  "+name, func(s *CompanySize) string {
+			t.add("  "+name, func(s *CompanySize) string {
 				j := s.Phases[i].job(name)
 				return fmt.Sprintf("%d pages, %.2f CPU s", j.Pages, j.CPU)
 			})
 		}
 	}
-	add("CPU seconds of the renewal", func(s *CompanySize) string { return fmt.Sprintf("%.1f", s.renewalCPU()) })
+	t.figure("CPU seconds of the renewal", "%.1f", (*CompanySize).renewalCPU)
 	if c.RenewalOnly {
-		add("MiB at the renewal", func(s *CompanySize) string { return fmt.Sprintf("%.0f", s.renewalMiB()) })
-		return rows
+		t.figure("MiB at the renewal", "%.0f", (*CompanySize).renewalMiB)
+		return t.rows
 	}
-	add("lines compared despite kills; kills", func(s *CompanySize) string {
+	t.add("lines compared despite kills; kills", func(s *CompanySize) string {
 		return fmt.Sprintf("%d; %d", s.ComparedDespiteKills, s.phase(killedPhase).Kills)
 	})
-	figure := func(name string, most float64, of func(*CompanySize) float64) {
-		add(name, func(s *CompanySize) string { return fmt.Sprintf("%.2f", of(s)) }, measure.GoalWords("≤", most, of(last) <= most))
-	}
+	figure := func(name string, most float64, of func(*CompanySize) float64) { t.atMost(most, name, "%.2f", of) }
 	figure("items that invoice rounds fetch, over new ones", 3, (*CompanySize).fetched)
 	figure("MiB at the renewal", 150, (*CompanySize).renewalMiB)
 	if first != last {
@@ -106,5 +98,5 @@ func (c *Company) Rows() (rows [][]string) {
 		return measure.Ratio(s.SoFar[1], s.SoFar[0])
 	})
 	figure("GB for a year of 1,000 busy customers, by calculation", 100, func(s *CompanySize) float64 { return s.YearsDisk / 1e9 })
-	return rows
+	return t.rows
 }

@@ -4,25 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/retention"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/localhttp"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // All customers subscribe on January 1, or on February 1 if the company is young.
@@ -52,49 +47,30 @@ type business struct {
 	api    *localhttp.Server
 	listen string
 	relay  *process.Relay
+
+	cleanup script.Cleanup // of all that, and the rig
 }
 
 func openCompany(ctx context.Context, o measure.Options, payers int) (_ *business, err error) {
-	folder, err := os.MkdirTemp("", "weir-clock-")
-	if err != nil {
+	c := &business{payers: payers}
+	defer c.cleanup.CloseIfFailed(&err)
+	if c.clock, o.Env, err = stage.NewClock(&c.cleanup, founded.Add(-time.Hour)); err != nil {
 		return nil, err
 	}
-	c := &business{payers: payers, clock: &stage.Clock{File: filepath.Join(folder, "clock")}}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.close())
-		}
-	}()
-	o.Env, err = c.clock.Environment()
-	if err := errors.Join(err, os.Chmod(folder, 0o755), c.clock.Jump(founded.Add(-time.Hour))); err != nil {
-		return nil, err
-	}
-	settings := map[string]string{
+	o.Default(map[string]string{
 		"fsync": "off", "full_page_writes": "off", "max_wal_size": "1GB", "timezone": "UTC",
 		"shared_preload_libraries": "pg_stat_statements", "track_activity_query_size": "64kB",
-	}
-	maps.Copy(settings, o.Settings)
-	o.Settings = settings
+	})
 	if c.rig, err = setUp(ctx, o); err != nil {
 		return nil, err
 	}
+	c.cleanup.Defer(c.rig.Close)
+
 	c.stripe.Sandbox = sandbox.New(sandbox.Config{Clock: c.clock.Now})
-	c.api = localhttp.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Date", c.clock.Now().Format(http.TimeFormat)) // relays check their database's clock by it
-		c.stripe.Handler().ServeHTTP(w, r)
-	}))
+	c.api = localhttp.Serve(c.clock.Dated(c.stripe.Handler()))
+	c.cleanup.DeferFunc(c.api.Close)
 	c.listen, err = process.FreeAddress()
 	return c, err
-}
-
-func (c *business) close() (err error) {
-	if c.api != nil {
-		c.api.Close()
-	}
-	if c.rig != nil {
-		err = c.rig.Close()
-	}
-	return errors.Join(err, os.RemoveAll(filepath.Dir(c.clock.File)))
 }
 
 // jump sets the time, and restarts the server with it.
@@ -103,24 +79,13 @@ func (c *business) jump(ctx context.Context, to time.Time) error {
 	if err := errors.Join(c.clock.Jump(to), c.Cluster.Restart(ctx)); err != nil {
 		return err
 	}
-	pool, err := connect.Open(ctx, c.URL, measure.Producers+4, map[string]string{"application_name": measure.ApplicationName})
+	pool, err := measure.Open(ctx, c.URL, measure.Producers+4)
 	if err != nil {
 		return err
 	}
 	c.Pool = pool
+	c.cleanup.DeferFunc(pool.Close)
 	return c.exec(ctx, `UPDATE weir.home SET seen_at = now()`) // or the skipped time would look like a restore
-}
-
-// weir runs a command in the company's folder.
-func (c *business) weir(ctx context.Context, args ...string) ([]byte, error) {
-	command := exec.CommandContext(ctx, c.Options.Program, args...)
-	command.Dir = c.Dir
-	command.Env = []string{"HOME=" + c.Dir}
-	out, err := command.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("weir %s: %w\n%s", args[0], err, out)
-	}
-	return out, err
 }
 
 // sized puts the company's numbers into SQL.
@@ -160,19 +125,13 @@ INSERT INTO public.accounts SELECT n, 'Account ' || n, 'cus_' || n FROM generate
 
 // initialize creates the application, and has weir init write all settings but the addresses.
 func (c *business) initialize(ctx context.Context) error {
-	database, err := url.Parse(c.URL)
-	if err != nil {
-		return err
-	}
-	password, _ := database.User.Password()
-	database.User = url.UserPassword(companyRole, password)
-	role := fmt.Sprintf("CREATE ROLE %s SUPERUSER LOGIN PASSWORD '%s'", companyRole, password)
-	addresses := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nhttp: {listen: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
-		database, c.listen, stage.Key, c.api.URL)
+	role := fmt.Sprintf("CREATE ROLE %s SUPERUSER LOGIN PASSWORD '%s'", companyRole, c.Cluster.Files().Password)
+	stripe := fmt.Sprintf("key: %s, url: %q", stage.Key, c.api.URL)
+	more := fmt.Sprintf("http: {listen: %q}\n", c.listen)
 	if c.young { // no payments have earned it any requests yet
-		addresses = fmt.Appendf(addresses, "reconcile: {read_allowance: %d}\n", 500*c.payers)
+		more += fmt.Sprintf("reconcile: {read_allowance: %d}\n", 500*c.payers)
 	}
-	err = errors.Join(stage.Execute(ctx, c.URL, role, c.sized(applicationSQL)), os.WriteFile(c.Path("weir.yaml"), addresses, 0o600))
+	err := errors.Join(stage.Execute(ctx, c.URL, role, c.sized(applicationSQL)), c.writeGuideSettings(c.urlOf(companyRole, ""), stripe, more))
 	if err != nil {
 		return err
 	}
@@ -180,7 +139,7 @@ func (c *business) initialize(ctx context.Context) error {
 	for _, meter := range companyMeters {
 		args = append(args, "--meter", meter)
 	}
-	_, err = c.weir(ctx, args...)
+	_, err = c.Weir().Run(ctx, args...)
 	return err
 }
 
@@ -197,15 +156,11 @@ func (c *business) subscribe() error {
 		form.Set("billing_mode[type]", "flexible") // it begins without an invoice
 	}
 	for i, meter := range meters.Data {
-		var price struct{ ID string }
-		err := c.stripe.Call(http.MethodPost, "/v1/prices", url.Values{
-			"currency": {"usd"}, "unit_amount": {"1"}, "product_data[name]": {"p"}, "recurring[interval]": {"month"},
-			"recurring[usage_type]": {"metered"}, "recurring[meter]": {meter.ID},
-		}, &price)
+		price, err := c.stripe.Seller().AddPrice("p", meter.ID, "month", 1)
 		if err != nil {
 			return err
 		}
-		form.Set(fmt.Sprintf("items[%d][price]", i), price.ID)
+		form.Set(fmt.Sprintf("items[%d][price]", i), price)
 	}
 	for i := range c.payers {
 		form.Set("customer", fmt.Sprint("cus_", i+1))
@@ -324,13 +279,12 @@ func (c *business) addPast(ctx context.Context, into *CompanySize) error {
 	}
 	var at time.Time
 	var customer, meter, value string
-	rows, _ := db.Query(ctx, `SELECT last_at, customer, meter, value::text FROM hours ORDER BY 1`) // rows has the error
-	_, err = pgx.ForEachRow(rows, []any{&at, &customer, &meter, &value}, func() error {
+	rows := fetch.Rows(ctx, db, "tell the sandbox", `SELECT last_at, customer, meter, value::text FROM hours ORDER BY 1`)
+	return rows.Each([]any{&at, &customer, &meter, &value}, func() error {
 		c.clock.Stop(at)
 		event := url.Values{"event_name": {meter}, "payload[stripe_customer_id]": {customer}, "payload[value]": {value}}
 		return c.stripe.Call(http.MethodPost, "/v1/billing/meter_events", event, &struct{}{})
 	})
-	return err
 }
 
 // yearSQL adds eleven copies of January's lines. They have no items, so they are older than what a sweep compares.

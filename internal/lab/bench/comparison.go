@@ -2,8 +2,8 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -39,8 +39,8 @@ func (r *rig) measureComparisons(ctx context.Context, sizes ...int) (all []Compa
 		rows = size
 		var micros []float64
 		for range 3 {
-			cost, err := costOfPass(ctx, conn, size)
-			if err != nil {
+			cost, err := process.BackendCPU(conn, func() error { return compare(ctx, conn) })
+			if err := errors.Join(err, checkComparison(ctx, conn, size)); err != nil {
 				return nil, err
 			}
 			micros = append(micros, float64(cost.Microseconds()))
@@ -50,38 +50,31 @@ func (r *rig) measureComparisons(ctx context.Context, sizes ...int) (all []Compa
 	return all, nil
 }
 
-// costOfPass calls the functions that a relay calls, and checks that all rows were compared and agree.
-func costOfPass(ctx context.Context, conn *pgx.Conn, rows int) (time.Duration, error) {
-	backend := int(conn.PgConn().PID())
-	before, err := process.ThreadCPU(backend)
-	if err != nil {
-		return 0, err
-	}
+// compare calls the functions that a relay calls for a pass.
+func compare(ctx context.Context, conn *pgx.Conn) (err error) {
 	var pass string
 	const beginSQL = `SELECT weir.begin_comparison('followed', 'input_tokens', (SELECT began_at FROM weir.comparisons))::text`
 	if err := conn.QueryRow(ctx, beginSQL).Scan(&pass); err != nil {
-		return 0, err
+		return err
 	}
 	for more := true; more; {
 		if err := conn.QueryRow(ctx, `SELECT weir.continue_comparison($1, 128)`, pass).Scan(&more); err != nil {
-			return 0, err
+			return err
 		}
 	}
-	if _, err := conn.Exec(ctx, `SELECT weir.finish_comparison($1)`, pass); err != nil {
-		return 0, err
-	}
-	after, err := process.ThreadCPU(backend)
-	if err != nil {
-		return 0, err
-	}
+	_, err = conn.Exec(ctx, `SELECT weir.finish_comparison($1)`, pass)
+	return err
+}
 
+// checkComparison returns an error unless all rows were compared, and agree.
+func checkComparison(ctx context.Context, conn *pgx.Conn, rows int) error {
 	var compared, differing int
 	const resultSQL = `SELECT (result ->> 'rows')::int, (SELECT count(*) FROM weir.waiting_usage WHERE reason = 'missed') FROM weir.comparisons`
-	err = conn.QueryRow(ctx, resultSQL).Scan(&compared, &differing)
+	err := conn.QueryRow(ctx, resultSQL).Scan(&compared, &differing)
 	if err == nil && (compared != rows || differing > 0) {
 		err = fmt.Errorf("the comparison has read %d rows of %d, and has set %d aside", compared, rows, differing)
 	}
-	return after - before, err
+	return err
 }
 
 func comparisonRows(costs []ComparisonCost) [][]string {

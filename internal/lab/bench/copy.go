@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
@@ -68,16 +70,13 @@ func (r *usageRig) copyIn(ctx context.Context, prefix string, rows int) (xact ui
 		return 0, err
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
-	tx, err := conn.Begin(ctx)
-	if err == nil {
-		err = tx.QueryRow(ctx, `SELECT pg_current_xact_id()`).Scan(&xact)
-	}
-	if err == nil {
-		_, err = conn.PgConn().CopyFrom(ctx, &text, `COPY weir.usage (tenant_key, meter, value) FROM STDIN`)
-	}
-	if err == nil {
-		err = tx.Commit(ctx)
-	}
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+		if err := tx.QueryRow(ctx, `SELECT pg_current_xact_id()`).Scan(&xact); err != nil {
+			return err
+		}
+		_, err := conn.PgConn().CopyFrom(ctx, &text, `COPY weir.usage (tenant_key, meter, value) FROM STDIN`)
+		return err
+	})
 	if err != nil {
 		return 0, fmt.Errorf("copy usage: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/trial/measure"
@@ -33,7 +34,7 @@ func MeasureCost(ctx context.Context, o CostOptions) (_ *Cost, err error) {
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	if r.Backend == 0 {
-		return nil, errors.New("the server isn't on this machine, so its processes can't be measured: leave out the database for a private cluster")
+		return nil, errRemoteServer
 	}
 	var rounds []Cost
 	for round := range o.Rounds {
@@ -100,7 +101,7 @@ func (c *Cost) Err() error {
 
 // pagesRead returns how many pages have been read in the database, after the sessions of all relays have ended.
 func (r *rig) pagesRead(ctx context.Context) (float64, error) {
-	err := measure.AwaitOrGiveUp(ctx, func() (bool, error) {
+	err := measure.AwaitOrGiveUp(ctx, measure.Patience, 50*time.Millisecond, func() (bool, error) {
 		return fetch.Value[bool](ctx, r.Pool, "wait for the relay's sessions", `
 SELECT NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'weir' AND datname = current_database())
   FROM pg_stat_force_next_flush()`)
@@ -115,7 +116,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	if err := r.catchUp(ctx); err != nil {
 		return c, err
 	}
-	spent := measure.Tab{Server: r.Server}
+	spent := measure.Tab{Rig: r.Rig}
 	if err := r.backlog(ctx, &spent, measure.WeirLane, name, n); err != nil {
 		return c, err
 	}
@@ -123,11 +124,10 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	if err != nil {
 		return c, err
 	}
-	relay, err := r.Launch(ctx, measure.RelaySettings{Lane: nullLane()})
+	relay, err := r.Launch(ctx, measure.RelaySettings{Lane: nullLane})
 	if err != nil {
 		return c, err
 	}
-	defer func() { err = errors.Join(err, relay.Stop()) }()
 	if err := r.drained(ctx, relay, n); err != nil {
 		return c, err
 	}
@@ -143,15 +143,12 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 	}
 	each := func(v float64) float64 { return v / float64(n) }
 	c.Relay, c.Calls, c.WALBytes = each(float64(took.CPU.Microseconds())), each(float64(took.Calls)), spent.Expense().WALBytes
-	for _, of := range []struct {
-		to          *float64
-		application string
-	}{{&c.Statements, "weir"}, {&c.Walsender, "weir/" + measure.Slot}} {
-		if *of.to, err = r.cpuOf(ctx, of.application); err != nil {
-			return c, err
-		}
-		*of.to = each(*of.to)
+	statements, unread := r.cpuOf(ctx, "weir")
+	walsender, err := r.cpuOf(ctx, "weir/"+measure.Slot)
+	if err := errors.Join(unread, err); err != nil {
+		return c, err
 	}
+	c.Statements, c.Walsender = each(statements), each(walsender)
 	c.Others = max(0, each(float64(spent.Sum.CPU.Microseconds()))-c.Statements-c.Walsender)
 	c.Sum = c.Relay + c.Statements + c.Walsender + c.Others
 	if err := relay.Stop(); err != nil {
@@ -164,11 +161,7 @@ func (r *rig) costOf(ctx context.Context, name string, n int) (c Cost, err error
 
 // cpuOf returns the CPU time of an application's backends since they began, in microseconds.
 func (r *rig) cpuOf(ctx context.Context, application string) (sum float64, err error) {
-	var pids []int
-	err = r.Pool.QueryRow(ctx, `SELECT array_agg(pid) FROM pg_stat_activity WHERE application_name = $1`, application).Scan(&pids)
-	if err != nil {
-		return 0, fmt.Errorf("find the relay's connections: %w", err)
-	}
+	pids, err := fetch.Values[int](ctx, r.Pool, "find the relay's connections", `SELECT pid FROM pg_stat_activity WHERE application_name = $1`, application)
 	for _, pid := range pids {
 		took, err := process.CPU(pid)
 		if err != nil {
@@ -176,7 +169,7 @@ func (r *rig) cpuOf(ctx context.Context, application string) (sum float64, err e
 		}
 		sum += float64(took.Microseconds())
 	}
-	return sum, nil
+	return sum, err
 }
 
 // field is one figure of a Cost.

@@ -7,12 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
-	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // usageRig is what the benchmark of usage measures on: a rig that knows how many rows of raw usage it has inserted.
@@ -22,7 +21,7 @@ type usageRig struct {
 }
 
 // usageRelay counts once a second. Of its meters, only series bills its windows during a run.
-var usageRelay = measure.RelaySettings{Lane: nullLane(), Usage: `
+var usageRelay = measure.RelaySettings{Lane: nullLane, Usage: `
   meters:
     requests: {lane: bench, grace: 720h}
     probe: {lane: bench, grace: 720h}
@@ -31,15 +30,12 @@ var usageRelay = measure.RelaySettings{Lane: nullLane(), Usage: `
 // counted waits until a relay has counted all usage. It asks in a way that reads only the index, whatever the planner
 // expects: a scan of the rows would take its time from what is measured.
 func (r *usageRig) counted(ctx context.Context, relay *process.Relay) error {
-	return relay.Await(ctx, func() (done bool, err error) {
-		err = r.Pool.QueryRow(ctx, `
+	return relay.AwaitTrue(ctx, r.Pool, `
 SELECT coalesce((SELECT xact FROM weir.usage ORDER BY xact DESC LIMIT 1) < pg_snapshot_xmax(snapshot), true)
    AND (SELECT count(*) FROM pg_snapshot_xip(snapshot) id
          WHERE id = (SELECT xact FROM weir.usage WHERE xact >= id ORDER BY xact LIMIT 1)) = 0
   FROM weir.cursors
- WHERE source = 'usage'`).Scan(&done)
-		return done, err
-	})
+ WHERE source = 'usage'`)
 }
 
 // proved waits until the partitions that earlier turns have filled are proved to be counted. It removes none.
@@ -82,40 +78,25 @@ func (r *usageRig) whileCounting(ctx context.Context, settings measure.RelaySett
 // probing runs f, and meanwhile commits a row for a tenant of its own every 20 ms: the commit time of that tenant's
 // window says when the row was counted. The tenants' names begin with name.
 func (r *usageRig) probing(ctx context.Context, name string, f func() error) error {
-	probing, stop := context.WithCancel(ctx)
-	defer stop()
-	ended := make(chan error, 1)
-	go func() {
-		for wait.For(probing, 20*time.Millisecond) == nil {
-			n := r.inserted.Add(1)
-			if _, err := r.Pool.Exec(ctx, `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, fmt.Sprint(r.Prefix, name, n)); err != nil {
-				ended <- fmt.Errorf("insert usage: %w", err)
-				return
-			}
-		}
-		ended <- nil
-	}()
-	err := f()
-	stop()
-	return errors.Join(err, <-ended)
+	const pause = 20 * time.Millisecond
+	stop := script.Repeat(ctx, pause, pause, func() error {
+		tenant := fmt.Sprint(r.Prefix, name, r.inserted.Add(1))
+		return r.Exec(ctx, "insert usage", `INSERT INTO weir.usage (tenant_key, meter) VALUES ($1, 'probe')`, tenant)
+	})
+	return errors.Join(f(), stop())
 }
 
 // lag returns how long the probes of a name took from their commit to that of the cut that counted them.
 func (r *usageRig) lag(ctx context.Context, name string) (measure.Distribution, error) {
-	rows, err := r.Pool.Query(ctx, `
-SELECT extract(epoch FROM pg_xact_commit_timestamp(w.xmin) - pg_xact_commit_timestamp(u.xmin))::float8
+	lags, err := fetch.Values[time.Duration](ctx, r.Pool, "read commit times", `
+SELECT pg_xact_commit_timestamp(w.xmin) - pg_xact_commit_timestamp(u.xmin)
   FROM weir.usage u
   JOIN weir.windows w USING (tenant_key, meter)
  WHERE u.meter = 'probe' AND starts_with(tenant_key, $1)`, r.Prefix+name)
-	if err != nil {
-		return measure.Distribution{}, fmt.Errorf("read commit times: %w", err)
+	var h measure.Histogram
+	for _, lag := range lags {
+		h.Add(lag)
 	}
-	h := measure.NewHistogram()
-	var seconds float64
-	_, err = pgx.ForEachRow(rows, []any{&seconds}, func() error {
-		h.Add(time.Duration(seconds * float64(time.Second)))
-		return nil
-	})
 	return h.Summary(), err
 }
 
@@ -149,8 +130,5 @@ SELECT coalesce(sum(w.rows), 0)::bigint,
        coalesce(array_agg(meter) FILTER (WHERE (u.rows, u.value) IS DISTINCT FROM (w.rows, w.value)), '{}')
   FROM (SELECT meter, count(*)::numeric AS rows, sum(value) AS value FROM weir.usage GROUP BY 1) u
   FULL JOIN (SELECT meter, sum(rows) AS rows, sum(value) AS value FROM weir.windows GROUP BY 1) w USING (meter)`).Scan(&counted, &drifts)
-	if err != nil {
-		return 0, nil, fmt.Errorf("compare the windows with the rows: %w", err)
-	}
-	return counted, drifts, nil
+	return counted, drifts, fetch.Wrap("compare the windows with the rows", err)
 }

@@ -65,9 +65,6 @@ func MeasureDatabases(ctx context.Context, o DatabasesOptions) (_ *Databases, er
 	case o.Databases < 2 || o.Rounds < 1 || o.Rate*o.Slice.Seconds() < float64(o.Databases) || o.Backlog < o.Databases || o.Idle <= 0:
 		return nil, errors.New("there is nothing to measure: use at least 2 databases, an item for each in a slice and in the backlog, and some idle time")
 	}
-	if o.Progress == nil {
-		o.Progress = func(string) {}
-	}
 	d := &Databases{Databases: o.Databases, Rate: o.Rate}
 	if d.Streaming, err = measureFurther(ctx, o, false); err != nil {
 		return nil, err
@@ -77,17 +74,14 @@ func MeasureDatabases(ctx context.Context, o DatabasesOptions) (_ *Databases, er
 }
 
 func measureFurther(ctx context.Context, o DatabasesOptions, poll bool) (f Further, err error) {
-	provider, err := measure.Serve(0)
-	if err != nil {
-		return f, err
-	}
+	provider := measure.Serve(0)
 	defer provider.Close()
 	o.Log = measure.LockedWriter{Mu: new(sync.Mutex), To: o.Log}
 	var both [2]*farm
 	for i, n := range []int{1, o.Databases} {
 		o.Progress(fmt.Sprintf("preparing databases: %d", n))
 		both[i] = &farm{}
-		defer func() { err = errors.Join(err, both[i].close()) }()
+		defer func() { err = errors.Join(err, both[i].Close()) }()
 		if err := both[i].start(ctx, o.Options, n, poll, provider.Address); err != nil {
 			return f, err
 		}

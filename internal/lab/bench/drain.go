@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/machine"
 )
 
 // MeasureDrain measures how fast backlogs drain, in turns with weir and with the bare SQL statements (the ceiling).
@@ -22,29 +23,24 @@ func MeasureDrain(ctx context.Context, o DrainOptions) (_ *Drain, err error) {
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	d := &Drain{Items: o.Items, Rounds: o.Rounds, Settled: o.Prefill, Stream: !o.NoSlot, Goal: drainGoal}
-	ceiling, weir := measure.Tab{Server: r.Server}, measure.Tab{Server: r.Server}
-	lane := nullLane()
+	ceiling, weir := measure.Tab{Rig: r.Rig}, measure.Tab{Rig: r.Rig}
+	lane := nullLane
 	if o.Kafka != "" {
 		lane = kafkaLane(o.Kafka)
 	}
+	turns := []func(round int) error{
+		func(round int) error { return r.ceilingTurn(ctx, d, &ceiling, round) },
+		func(round int) error { return r.weirTurn(ctx, d, &weir, round, "weir", lane, &d.WeirRates) },
+	}
 	if o.Ordered {
 		d.Ordered, d.Goal, r.OrderKey = true, orderedGoal, "one"
+		ordered := lane + "\norder: per_key"
+		turns[0] = func(round int) error { return r.weirTurn(ctx, d, &ceiling, round, "unordered", lane, &d.CeilingRates) }
+		turns[1] = func(round int) error { return r.weirTurn(ctx, d, &weir, round, "ordered", ordered, &d.WeirRates) }
 	}
 	for round := range o.Rounds {
-		turns := []func() error{
-			func() error { return r.ceilingTurn(ctx, d, &ceiling, round) },
-			func() error { return r.weirTurn(ctx, d, &weir, round, "weir", lane, &d.WeirRates) },
-		}
-		if o.Ordered {
-			turns = []func() error{
-				func() error { return r.weirTurn(ctx, d, &ceiling, round, "unordered", lane, &d.CeilingRates) },
-				func() error {
-					return r.weirTurn(ctx, d, &weir, round, "ordered", lane+"\norder: per_key", &d.WeirRates)
-				},
-			}
-		}
 		for i := range turns {
-			if err := turns[(round+i)%2](); err != nil {
+			if err := turns[(round+i)%2](round); err != nil {
 				return nil, err
 			}
 		}
@@ -120,14 +116,6 @@ func (d *Drain) finish(ceiling, weir measure.Expense) {
 	d.CPU = CPURatio{Ceiling: ceiling.CPUPerItem, Weir: weir.CPUPerItem, Ratio: measure.Ratio(weir.CPUPerItem, ceiling.CPUPerItem)}
 }
 
-func median(v []float64) float64 {
-	if len(v) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(v))
-	return (sorted[(len(v)-1)/2] + sorted[len(v)/2]) / 2
-}
-
 // backlog enqueues n items, and begins to count what draining them costs.
 func (r *rig) backlog(ctx context.Context, spent *measure.Tab, lane, name string, n int) error {
 	if err := spent.On(ctx); err != nil {
@@ -143,32 +131,28 @@ func (r *rig) backlog(ctx context.Context, spent *measure.Tab, lane, name string
 }
 
 // ceilingTurn drains a backlog with the bare statements.
-func (r *rig) ceilingTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int) error {
+func (r *rig) ceilingTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int) (err error) {
 	r.Step(fmt.Sprintf("round %d: the ceiling", round))
-	c, err := r.openCeiling(ctx)
-	if err != nil {
-		return err
+	var conns [2]*pgx.Conn
+	for i := range conns {
+		if conns[i], err = r.Connect(ctx, machine.SessionParameters()); err != nil {
+			return err
+		}
+		defer conns[i].Close(ctx)
 	}
-	defer c.close(ctx)
 	if err := r.backlog(ctx, spent, measure.ReferenceLane, fmt.Sprint("ceiling", round), d.Items); err != nil {
 		return err
 	}
 	before := process.OwnCPU()
-	if err := c.run(ctx); err != nil {
+	if err := runCeiling(ctx, conns[0], conns[1]); err != nil {
 		return err
 	}
 	spent.Relayed(process.Cost{CPU: before}, process.Cost{CPU: process.OwnCPU()})
-	c.close(ctx)
-	rate, err := r.drainedAt(ctx, measure.ReferenceLane, d.Items)
-	if err != nil {
-		return err
-	}
-	d.CeilingRates = append(d.CeilingRates, rate)
-	return spent.Off(ctx, d.Items)
+	return errors.Join(conns[0].Close(ctx), conns[1].Close(ctx), r.endTurn(ctx, spent, measure.ReferenceLane, d.Items, &d.CeilingRates))
 }
 
 // weirTurn starts a relay on a backlog, as after a downtime.
-func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int, name, lane string, rates *[]float64) (err error) {
+func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *measure.Tab, round int, name, lane string, rates *[]float64) error {
 	r.Step(fmt.Sprintf("round %d: %s", round, name))
 	if d.Stream {
 		if err := r.catchUp(ctx); err != nil {
@@ -182,7 +166,6 @@ func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *measure.Tab, round 
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, relay.Stop()) }()
 	if err := r.drained(ctx, relay, d.Items); err != nil {
 		return err
 	}
@@ -198,35 +181,24 @@ func (r *rig) weirTurn(ctx context.Context, d *Drain, spent *measure.Tab, round 
 		return err
 	}
 	spent.Relayed(process.Cost{}, cost)
-	if err := relay.Stop(); err != nil {
-		return err
-	}
-	rate, err := r.drainedAt(ctx, measure.WeirLane, d.Items)
-	if err != nil {
-		return err
-	}
-	*rates = append(*rates, rate)
-	return spent.Off(ctx, d.Items)
+	return errors.Join(relay.Stop(), r.endTurn(ctx, spent, measure.WeirLane, d.Items, rates))
 }
 
 // drained waits until a relay has accepted n items. It checks rarely: a check costs the relay more than a hundred items
 // do.
 func (r *rig) drained(ctx context.Context, relay *process.Relay, n int) error {
-	for {
-		if err := wait.For(ctx, 250*time.Millisecond); err != nil {
-			return err
-		}
-		if err := relay.Ended(); err != nil {
-			return err
-		}
-		if settled, err := relay.Metric(ctx, "weir_settled_items_total", `state="accepted"`); err == nil && int(settled) >= n {
-			return nil
-		}
+	const interval = 250 * time.Millisecond
+	if err := wait.For(ctx, interval); err != nil {
+		return err
 	}
+	return relay.AwaitEvery(ctx, interval, func() (bool, error) {
+		settled, err := relay.Metric(ctx, "weir_settled_items_total", `state="accepted"`)
+		return err == nil && int(settled) >= n, nil
+	})
 }
 
-// drainedAt returns how many items a second the last n of a lane took, by the database's clock.
-func (r *rig) drainedAt(ctx context.Context, lane string, n int) (float64, error) {
+// endTurn notes what the last n items of a lane have cost, and how many went in a second by the database's clock.
+func (r *rig) endTurn(ctx context.Context, spent *measure.Tab, lane string, n int, rates *[]float64) error {
 	var settled int
 	var seconds float64
 	err := r.Pool.QueryRow(ctx, `
@@ -234,13 +206,14 @@ SELECT count(accepted_at), extract(epoch FROM max(accepted_at) - min(first_attem
   FROM (SELECT * FROM weir.deliveries WHERE exporter = $1 ORDER BY id DESC LIMIT $2) d`, lane, n).Scan(&settled, &seconds)
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("read how long the backlog took: %w", err)
+		return fmt.Errorf("read how long the backlog took: %w", err)
 	case settled != n:
-		return 0, fmt.Errorf("%d of %d items were not accepted", n-settled, n)
+		return fmt.Errorf("%d of %d items were not accepted", n-settled, n)
 	case time.Duration(seconds*float64(time.Second)) <= 0:
-		return 0, errors.New("the backlog took no time: drain more items")
+		return errors.New("the backlog took no time: drain more items")
 	}
-	return float64(n) / seconds, nil
+	*rates = append(*rates, float64(n)/seconds)
+	return spent.Off(ctx, n)
 }
 
 // catchUp starts a relay until it has read the log to its end. This leaves out of the measurement the changes of the
@@ -251,7 +224,7 @@ func (r *rig) catchUp(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("make the server record its running transactions: %w", err)
 	}
-	relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane()})
+	relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane})
 	if err != nil {
 		return err
 	}
@@ -271,16 +244,11 @@ SELECT count(*), coalesce(max(accepted_at), now()) FROM weir.deliveries WHERE st
 	if err != nil {
 		return 0, fmt.Errorf("count what was accepted: %w", err)
 	}
-	for accepted > 0 {
-		if err := relay.Ended(); err != nil {
-			return 0, err
-		}
-		if counted, err := relay.Metric(ctx, "weir_items", `state="accepted"`); err == nil && int(counted) == accepted {
-			break
-		}
-		if err := wait.For(ctx, 100*time.Millisecond); err != nil {
-			return 0, err
-		}
+	if accepted > 0 {
+		err = relay.AwaitEvery(ctx, 100*time.Millisecond, func() (bool, error) {
+			counted, err := relay.Metric(ctx, "weir_items", `state="accepted"`)
+			return err == nil && int(counted) == accepted, nil
+		})
 	}
-	return time.Since(last), nil
+	return time.Since(last), err
 }

@@ -119,7 +119,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	if r.Backend == 0 {
-		return nil, errors.New("the server isn't on this machine, so its processes can't be measured: leave out the database for a private cluster")
+		return nil, errRemoteServer
 	}
 	conn, err := r.Connect(ctx, nil)
 	if err != nil {
@@ -130,10 +130,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 	if _, err := conn.Exec(ctx, strings.Join(statements, ";")); err != nil {
 		return nil, fmt.Errorf("create the tables to compare with: %w", err)
 	}
-	defer func() {
-		_, dropped := r.Pool.Exec(context.WithoutCancel(ctx), dropOutboxes)
-		err = errors.Join(err, dropped)
-	}()
+	defer r.drop(ctx, dropOutboxes, &err)
 
 	e := &Enqueue{Items: o.Items, Bulk: o.Bulk, Rounds: o.Rounds}
 	for _, group := range enqueuers(ctx, conn, o) {
@@ -149,7 +146,7 @@ func MeasureEnqueue(ctx context.Context, o EnqueueOptions) (_ *Enqueue, err erro
 
 // inTurns gives every way a turn in each round, so that a change in the machine's speed meets all of them.
 func inTurns(conn *pgx.Conn, ways []enqueuer, rounds int, run string) ([]EnqueueWay, error) {
-	figures := make([]struct{ plain, weir, ratios []float64 }, len(ways))
+	figures := make([]struct{ plain, weir []float64 }, len(ways))
 	for round := range 1 + rounds {
 		for n, w := range ways {
 			var took [2]float64
@@ -161,13 +158,13 @@ func inTurns(conn *pgx.Conn, ways []enqueuer, rounds int, run string) ([]Enqueue
 				}
 			}
 			if f := &figures[n]; round > 0 { // the first one only fills caches and prepares statements
-				f.plain, f.weir, f.ratios = append(f.plain, took[0]), append(f.weir, took[1]), append(f.ratios, measure.Ratio(took[1], took[0]))
+				f.plain, f.weir = append(f.plain, took[0]), append(f.weir, took[1])
 			}
 		}
 	}
 	medians := make([]EnqueueWay, len(ways))
 	for n, f := range figures {
-		medians[n] = EnqueueWay{ways[n].name, median(f.plain), median(f.weir), median(f.ratios)}
+		medians[n] = EnqueueWay{ways[n].name, median(f.plain), median(f.weir), median(ratios(f.weir, f.plain))}
 	}
 	return medians, nil
 }
@@ -218,19 +215,16 @@ func enqueuers(ctx context.Context, conn *pgx.Conn, o EnqueueOptions) [][]enqueu
 
 // turn returns the backend's CPU time for one row, in microseconds.
 func (w enqueuer) turn(conn *pgx.Conn, side int, name string) (float64, error) {
-	pid := int(conn.PgConn().PID())
-	before, err := process.ThreadCPU(pid)
-	if err != nil {
-		return 0, err
-	}
-	for i := range w.transactions {
-		payload := fmt.Appendf(nil, `{"customer": "cus_%03d", "meter": "requests", "value": "1", "timestamp": %d}`, i%customers, time.Now().Unix())
-		if err := w.sides[side](fmt.Sprint(name, "/", i), payload); err != nil {
-			return 0, err
+	took, err := process.BackendCPU(conn, func() error {
+		for i := range w.transactions {
+			payload := fmt.Appendf(nil, `{"customer": "cus_%03d", "meter": "requests", "value": "1", "timestamp": %d}`, i%customers, time.Now().Unix())
+			if err := w.sides[side](fmt.Sprint(name, "/", i), payload); err != nil {
+				return err
+			}
 		}
-	}
-	after, err := process.ThreadCPU(pid)
-	return measure.Ratio(float64((after - before).Microseconds()), float64(w.transactions*w.rows)), err
+		return nil
+	})
+	return measure.Ratio(float64(took.Microseconds()), float64(w.transactions*w.rows)), err
 }
 
 // Rows returns the report as a table.

@@ -5,24 +5,25 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // farm is a list of databases with one relay, which sends items and counts raw usage.
 type farm struct {
-	dir      string
-	servers  []*postgres.Cluster
+	script.Cleanup
 	first    []*connect.Pool // one of each server's
 	backends []int           // the process id of one backend of each server
 	pools    []*connect.Pool // of each database
@@ -30,74 +31,64 @@ type farm struct {
 }
 
 // start makes n databases: on one server if they are polled, and otherwise on a server each.
-func (f *farm) start(ctx context.Context, o measure.Options, n int, poll bool, provider string) (err error) {
-	if f.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
-		return err
-	}
-	listen, err := process.FreeAddress()
+func (f *farm) start(ctx context.Context, o measure.Options, n int, poll bool, provider string) error {
+	dir, err := f.TempDir("weir-bench-")
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("http: {listen: %q}\nusage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[2]s:\n    %s\ndatabases:\n",
-		listen, measure.WeirLane, strings.ReplaceAll(measure.StripeLane(provider, 64), "\n", "\n    "))
+	text := fmt.Sprintf("usage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[1]s:\n    %s\ndatabases:\n",
+		measure.WeirLane, strings.ReplaceAll(measure.StripeLane(provider, 64), "\n", "\n    "))
+	var server *postgres.Cluster
 	for i := range n {
 		if i == 0 || !poll {
-			if err := f.addServer(ctx, o, n); err != nil {
+			if server, err = f.addServer(ctx, o, n); err != nil {
 				return err
 			}
 		}
-		name, server := fmt.Sprintf("d%d", i), len(f.servers)-1
-		url := f.servers[server].URL(name)
-		if _, err := f.first[server].Exec(ctx, "CREATE DATABASE "+name); err != nil {
+		name := fmt.Sprintf("d%d", i)
+		url := server.URL(name)
+		if err := stage.Execute(ctx, server.URL("postgres"), "CREATE DATABASE "+name); err != nil {
 			return err
 		}
 		if err := migrations.Up(ctx, url); err != nil {
 			return err
 		}
-		pool, err := connect.Open(ctx, url, measure.Producers, map[string]string{"application_name": measure.ApplicationName})
+		pool, err := measure.Open(ctx, url, measure.Producers)
 		if err != nil {
 			return err
 		}
+		f.DeferFunc(pool.Close)
 		f.pools = append(f.pools, pool)
 		text += fmt.Sprintf("  %s: {url: %q, poll: %t}\n", name, url, poll)
 	}
-	config := filepath.Join(f.dir, "weir.yaml")
+	config := filepath.Join(dir, "weir.yaml")
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return err
 	}
-	f.relay, err = process.Start(process.Options{Program: o.Program, Config: config, Home: f.dir, Listen: listen, Log: o.Log})
+	if f.relay, err = process.StartListening(process.Options{Program: o.Program, Config: config, Home: dir, Log: o.Log}); err == nil {
+		f.Defer(f.relay.Stop)
+	}
 	return err
 }
 
-func (f *farm) addServer(ctx context.Context, o measure.Options, databases int) error {
-	settings := map[string]string{"max_connections": fmt.Sprint(100 + 12*databases), "checkpoint_timeout": "1h"}
-	settings["wal_init_zero"] = "off" // or a turn would pay for 16 MB of log in each server that happens to begin a file
-	maps.Copy(settings, o.Settings)
-	server, err := postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "128MB", Settings: settings})
+func (f *farm) addServer(ctx context.Context, o measure.Options, databases int) (*postgres.Cluster, error) {
+	o.Default(map[string]string{
+		"max_connections": fmt.Sprint(100 + 12*databases), "checkpoint_timeout": "1h",
+		"wal_init_zero": "off", // or a turn would pay for 16 MB of log in each server that happens to begin a file
+	})
+	server, err := postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "128MB", Settings: o.Settings})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	f.servers = append(f.servers, server)
-	pool, err := connect.Open(ctx, server.URL("postgres"), 1, map[string]string{"application_name": measure.ApplicationName})
+	f.Defer(server.Stop)
+	pool, err := measure.Open(ctx, server.URL("postgres"), 1)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	f.first, f.backends = append(f.first, pool), append(f.backends, 0)
-	return pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&f.backends[len(f.backends)-1])
-}
-
-func (f *farm) close() error {
-	var errs []error
-	if f.relay != nil {
-		errs = append(errs, f.relay.Stop())
-	}
-	for _, pool := range append(f.pools, f.first...) {
-		pool.Close()
-	}
-	for _, server := range f.servers {
-		errs = append(errs, server.Stop())
-	}
-	return errors.Join(append(errs, os.RemoveAll(f.dir))...)
+	f.DeferFunc(pool.Close)
+	backend, err := fetch.Value[int](ctx, pool, "find a backend", `SELECT pg_backend_pid()`)
+	f.first, f.backends = append(f.first, pool), append(f.backends, backend)
+	return server, err
 }
 
 // cost returns the relay's memory, and the CPU time of the relay and all servers.
@@ -122,17 +113,13 @@ func (f *farm) deliver(ctx context.Context, rate float64, n, together int) (time
 		_, err := f.pools[i].Exec(ctx, insert, name, measure.WeirLane, from, to, due.Unix(), customers)
 		return err
 	})
-	for _, pool := range f.pools {
-		if err != nil {
-			break
-		}
-		err = f.relay.Await(ctx, func() (done bool, _ error) {
-			err := pool.QueryRow(ctx, `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1)`, measure.WeirLane).Scan(&done)
-			return done, err
-		})
-	}
 	if err != nil {
 		return 0, err
+	}
+	for _, pool := range f.pools {
+		if err := f.relay.AwaitTrue(ctx, pool, measure.SettledSQL, measure.WeirLane); err != nil {
+			return 0, err
+		}
 	}
 	after, err := f.cost()
 	return after.CPU - before.CPU, err

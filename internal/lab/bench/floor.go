@@ -16,26 +16,22 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	prototype "github.com/weir-relay/weir/internal/lab/floor"
 	"github.com/weir-relay/weir/internal/trial/measure"
-	"github.com/weir-relay/weir/machine"
 )
 
 // floorTurn delivers with package floor, from its own table and without a relay.
 func (m *latencies) floorTurn(ctx context.Context, name string) (err error) {
 	m.Step("turn " + name + ": the floor")
 	for _, sql := range []string{prototype.Drop, prototype.Bare.Create} { // a run that was killed has left its table
-		if _, err := m.Pool.Exec(ctx, sql); err != nil {
-			return fmt.Errorf("create the floor's table: %w", err)
+		if err := m.Exec(ctx, "create the floor's table", sql); err != nil {
+			return err
 		}
 	}
-	defer func() {
-		_, dropped := m.Pool.Exec(context.WithoutCancel(ctx), prototype.Drop)
-		err = errors.Join(err, dropped)
-	}()
-	f := floor{client: &http.Client{}, target: "http://" + m.provider.Address + "/v1/billing/meter_events"}
-	defer f.client.CloseIdleConnections()
+	defer m.drop(ctx, prototype.Drop, &err)
+	client := newBareClient(m.provider, nil)
+	defer client.CloseIdleConnections()
 	running, stop := context.WithCancelCause(ctx)
 	var ran sync.WaitGroup
-	ran.Go(func() { stop(prototype.Bare.Run(running, m.URL, f.deliver)) })
+	ran.Go(func() { stop(prototype.Bare.Run(running, m.URL, client.deliver)) })
 	err = m.floorLoads(running, name)
 	if running.Err() != nil {
 		err = fmt.Errorf("the floor: %w", context.Cause(running))
@@ -97,36 +93,41 @@ SELECT payload #>> '{}', pg_xact_commit_timestamp(inserted_by::xid), claimed_at
 	return all, err
 }
 
-// floor posts meter events with a bare HTTP client.
-type floor struct {
-	client *http.Client
+// bareClient posts meter events, and does nothing else.
+type bareClient struct {
+	*http.Client
 	target string
 }
 
+func newBareClient(to *measure.Provider, transport http.RoundTripper) bareClient {
+	return bareClient{&http.Client{Transport: transport}, "http://" + to.Address + "/v1/billing/meter_events"}
+}
+
 // deliver posts one of the floor's items. Each has its own customer, since the first ones may be sent at once.
-func (f *floor) deliver(ctx context.Context, payload json.RawMessage) error {
+func (c bareClient) deliver(ctx context.Context, payload json.RawMessage) error {
 	identifier := strings.Trim(string(payload), `"`)
-	return f.send(ctx, identifier, "cus_"+identifier[strings.LastIndex(identifier, ":")+1:])
+	return c.send(ctx, identifier, "cus_"+identifier[strings.LastIndex(identifier, ":")+1:])
 }
 
-func (f *floor) post(ctx context.Context, it *machine.Item) error {
-	return f.send(ctx, it.Identifier(), "cus_floor")
+// post posts the nth event of one customer.
+func (c bareClient) post(ctx context.Context, n int64) error {
+	return c.send(ctx, fmt.Sprintf("weir_%064x", n), "cus_floor")
 }
 
-func (f *floor) send(ctx context.Context, identifier, customer string) error {
+func (c bareClient) send(ctx context.Context, identifier, customer string) error {
 	form := url.Values{
 		"event_name":                  {"requests"},
 		"identifier":                  {identifier},
 		"payload[stripe_customer_id]": {customer},
 		"payload[value]":              {"1"},
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, f.target, strings.NewReader(form.Encode()))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.target, strings.NewReader(form.Encode()))
 	if err != nil {
 		return err
 	}
 	request.Header.Set("Authorization", "Bearer "+measure.SecretKey)
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	response, err := f.client.Do(request)
+	response, err := c.Do(request)
 	if err != nil {
 		return err
 	}

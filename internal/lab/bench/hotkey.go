@@ -2,15 +2,12 @@ package bench
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/trial/measure"
-	"github.com/weir-relay/weir/machine"
 )
 
 // MeasureHotKey measures how fast a burst leaves, and how much customers that report a lot at once slow down the others.
@@ -21,9 +18,6 @@ func MeasureHotKey(ctx context.Context, o HotKeyOptions) (_ *HotKey, err error) 
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	m := &heating{rig: r, options: o, heats: make([]heat, len(hotCases))}
-	for i := range m.heats {
-		m.heats[i].all = measure.NewHistogram()
-	}
 	k := &HotKey{Rate: o.Rate, Bulk: o.Bulk, Rounds: o.Rounds, Goal: hotGoal, Met: true}
 	if k.Bursts, err = m.bursts(ctx); err != nil {
 		return nil, err
@@ -121,10 +115,8 @@ var hotCases = []struct {
 
 // heat collects the results of a case's turns.
 type heat struct {
-	all         measure.Histogram
-	p99         []float64 // by round
+	others
 	hot, single []float64 // items a second, by round
-	waiting     int
 	first       time.Duration
 }
 
@@ -132,7 +124,6 @@ type heating struct {
 	*rig
 	options HotKeyOptions
 	heats   []heat
-	late    time.Duration
 }
 
 // turn runs a relay with a new lane, so that leftovers of a bulk don't affect other turns.
@@ -140,13 +131,10 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	c, h := hotCases[which], &m.heats[which]
 	name := fmt.Sprintf("%d.%d", round, which)
 	m.Step(fmt.Sprintf("turn %s: calls of %v, %d hot customers", name, c.latency, c.hot))
-	provider, err := measure.Serve(c.latency)
-	if err != nil {
-		return err
-	}
+	provider := measure.Serve(c.latency)
 	defer provider.Close()
 	lane := fmt.Sprintf("%s_hot_%d_%d", measure.WeirLane, round, which)
-	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(provider.Address, 64)})
+	relay, err := m.startSending(ctx, lane, provider)
 	if err != nil {
 		return err
 	}
@@ -168,8 +156,7 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	if err != nil {
 		return err
 	}
-	p, err := m.produce(ctx, lane, name, m.options.Rate, int(m.options.Rate*m.options.Slice.Seconds()), 1)
-	if err != nil {
+	if err := m.load(ctx, lane, name, m.options.Rate, int(m.options.Rate*m.options.Slice.Seconds())); err != nil {
 		return err
 	}
 	after, ended, err := m.sentOf(ctx, lane)
@@ -177,22 +164,11 @@ func (m *heating) turn(ctx context.Context, round, which int) (err error) {
 	if err != nil {
 		return err
 	}
-	m.late = max(m.late, p.Late)
 	h.single = append(h.single, calls)
 	if c.hot > 0 {
 		h.hot = append(h.hot, float64(after-before)/ended.Sub(began).Seconds()/float64(c.hot))
 	}
-	waiting, err := m.settled(ctx, relay, name, "")
-	if err != nil {
-		return err
-	}
-	h.waiting += waiting
-	others := measure.NewHistogram()
-	if err := m.acceptedAfter(ctx, provider, name, "", others, h.all); err != nil {
-		return err
-	}
-	h.p99 = append(h.p99, others.Summary().P99)
-	return nil
+	return m.timeOthers(ctx, relay, provider, name, "", &h.others)
 }
 
 // sentOf returns how many items of a lane's hot customers are accepted, and when that was measured.
@@ -211,15 +187,9 @@ SELECT count(*) FILTER (WHERE d.state = 'accepted'), clock_timestamp()
 func (m *heating) single(p *measure.Provider) (stop func() float64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
-	calls, began := 0, time.Now()
+	calls, began := int64(0), time.Now()
 	done.Go(func() {
-		f := floor{client: &http.Client{}, target: "http://" + p.Address + "/v1/billing/meter_events"}
-		for {
-			it := machine.Item{}
-			binary.BigEndian.PutUint64(it.Identity[:], uint64(calls))
-			if f.post(ctx, &it) != nil {
-				return
-			}
+		for client := newBareClient(p, nil); client.post(ctx, calls) == nil; {
 			calls++
 		}
 	})
@@ -240,12 +210,9 @@ func (m *heating) report(k *HotKey) {
 		if c.hot == 0 {
 			reference = i
 		} else {
-			var p99, share []float64
-			for round := range h.p99 {
-				p99 = append(p99, measure.Ratio(h.p99[round], m.heats[reference].p99[round]))
-				share = append(share, measure.Ratio(h.hot[round], h.single[round]))
-			}
-			found.P99, found.Share, found.Throughput = median(p99), median(share), median(h.hot)
+			found.P99 = median(ratios(h.p99, m.heats[reference].p99))
+			found.Share = median(ratios(h.hot, h.single))
+			found.Throughput = median(h.hot)
 			k.Met = k.Met && found.P99 <= k.Goal.P99 && found.Share >= k.Goal.Share && found.Waiting == 0
 		}
 		k.Cases = append(k.Cases, found)

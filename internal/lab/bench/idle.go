@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
 // IdleOptions set how long each case is watched, and how the relays differ from the guide's.
@@ -91,15 +91,13 @@ func MeasureIdle(ctx context.Context, o IdleOptions) (_ *Idle, err error) {
 	if o.Duration <= 0 {
 		return nil, errors.New("the duration must be above zero")
 	}
-	settings := map[string]string{"log_line_prefix": "%a|"}
-	maps.Copy(settings, o.Settings)
-	o.Settings = settings
+	o.Default(map[string]string{"log_line_prefix": "%a|"})
 	r, err := setUp(ctx, o.Options)
 	if err != nil {
 		return nil, err
 	}
 	p := &pair{rig: r, pooled: o.Pooler, outboxTable: o.OutboxTable}
-	defer func() { err = errors.Join(err, p.close()) }()
+	defer func() { err = errors.Join(err, p.running.Close(), r.Close()) }()
 	if err := p.install(ctx); err != nil {
 		return nil, err
 	}
@@ -131,7 +129,7 @@ func (p *pair) watchCases(ctx context.Context, lasts time.Duration) (all []IdleC
 	} {
 		p.Step(c.name)
 		if c.restart {
-			if err := p.restart(ctx, p.traffic.Addr().String(), c.streams); err != nil {
+			if err := p.restart(ctx, p.traffic.Address(), c.streams); err != nil {
 				return nil, err
 			}
 			if err := wait.For(ctx, lasts); err != nil {
@@ -168,7 +166,7 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	if err != nil {
 		return c, err
 	}
-	spent := measure.Tab{Server: p.Server}
+	spent := measure.Tab{Rig: p.Rig}
 	if err := spent.On(ctx); err != nil {
 		return c, err
 	}
@@ -177,12 +175,12 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 		return c, err
 	}
 	defer log.close()
-	sent := p.traffic.sent.Load()
-	received := p.traffic.received.Load()
+	sent := p.traffic.Passed(proxy.ToServer)
+	received := p.traffic.Passed(proxy.ToClient)
 
 	began := time.Now()
 	err = wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
-		c.Connections = max(c.Connections, int(p.traffic.connections.Load()))
+		c.Connections = max(c.Connections, p.traffic.Connections())
 		return time.Since(began) >= lasts, nil
 	})
 	if err != nil {
@@ -190,8 +188,8 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 	}
 
 	months := lasts.Hours() / (30 * 24)
-	c.Sent = float64(p.traffic.sent.Load()-sent) / 1e9 / months
-	c.Received = float64(p.traffic.received.Load()-received) / 1e9 / months
+	c.Sent = float64(p.traffic.Passed(proxy.ToServer)-sent) / 1e9 / months
+	c.Received = float64(p.traffic.Passed(proxy.ToClient)-received) / 1e9 / months
 	if c.texts, err = log.statements(); err != nil {
 		return c, err
 	}
@@ -212,17 +210,14 @@ func (p *pair) watch(ctx context.Context, lasts time.Duration) (c IdleCase, err 
 // timeItems commits items while the followed table gets rows. The relays have no proxy, and no rate limit.
 func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) error {
 	p.Step("items beside new usage")
-	if err := p.restart(ctx, p.database.Host, true, "lanes.stripe.stripe.rate=-1"); err != nil {
+	if err := p.restart(ctx, p.host(), true, "lanes.stripe.stripe.rate=-1"); err != nil {
 		return err
 	}
 	send := func(name string, items int) error {
-		if _, err := p.produce(ctx, "stripe", name, pairItemRate, items, 1); err != nil {
+		if _, err := p.produce(ctx, "stripe", name, pairItemRate, items); err != nil {
 			return err
 		}
-		return p.relays[0].Await(ctx, func() (bool, error) {
-			open, err := p.OpenItems(ctx, "stripe")
-			return open == 0, err
-		})
+		return p.relays[0].AwaitTrue(ctx, p.Pool, measure.SettledSQL, "stripe")
 	}
 	if err := send("warm", warmUp); err != nil {
 		return err
@@ -242,7 +237,7 @@ func (p *pair) timeItems(ctx context.Context, lasts time.Duration, into *Idle) e
 	if err != nil {
 		return err
 	}
-	times := measure.NewHistogram()
+	var times measure.Histogram
 	for _, a := range arrived {
 		if a.Billed == 0 {
 			return errors.New("an item never arrived")
@@ -279,35 +274,20 @@ func (i *Idle) judge() {
 
 // Rows returns the report as a table. Its goals are for the first case.
 func (i *Idle) Rows() [][]string {
-	head := []string{fmt.Sprintf("two idle relays, for %.0f s", i.Seconds)}
-	for _, c := range i.Cases {
-		head = append(head, c.Name)
-	}
-	row := func(name, format string, value func(IdleCase) float64) []string {
-		cells := []string{name}
-		for _, c := range i.Cases {
-			cells = append(cells, fmt.Sprintf(format, value(c)))
-		}
-		return cells
-	}
-	atMost := func(most float64, name, format string, value func(IdleCase) float64) []string {
-		return append(row(name, format, value), measure.GoalWords("≤", most, value(i.Cases[0]) <= most))
-	}
-	return [][]string{
-		append(head, "while nothing happens"),
-		atMost(idleStatements, "statements a second", "%.1f", func(c IdleCase) float64 { return c.Statements }),
-		atMost(idleGigabytes, "GB a month to Postgres", "%.2f", func(c IdleCase) float64 { return c.Sent }),
-		atMost(idleGigabytes, "GB a month from Postgres", "%.2f", func(c IdleCase) float64 { return c.Received }),
-		atMost(idleConnections, "connections", "%.0f", func(c IdleCase) float64 { return float64(c.Connections) }),
-		atMost(0, "ERRORs in Postgres's log", "%.0f", func(c IdleCase) float64 { return float64(c.Errors) }),
-		row("CPU of Postgres, with the application's", "%.2f s", func(c IdleCase) float64 { return c.Expense.PostgresCPU }),
-		row("CPU of the relays", "%.2f s", func(c IdleCase) float64 { return c.Expense.RelayCPU }),
-		row("memory of a relay", "%.0f MiB", func(c IdleCase) float64 { return float64(c.Expense.MaxRSS) / (1 << 20) }),
-		{
-			fmt.Sprintf("%d items/s beside new usage", pairItemRate),
-			fmt.Sprintf("p50 %.2f ms", i.Latency.P50),
-			fmt.Sprintf("p99 %.2f ms", i.Latency.P99),
-			fmt.Sprintf("%d ERRORs", i.LoadErrors),
-		},
-	}
+	t := sideBySide[IdleCase]{cases: i.Cases, judged: i.Cases[0]}
+	t.add(fmt.Sprintf("two idle relays, for %.0f s", i.Seconds), func(c IdleCase) string { return c.Name }, "while nothing happens")
+	t.atMost(idleStatements, "statements a second", "%.1f", func(c IdleCase) float64 { return c.Statements })
+	t.atMost(idleGigabytes, "GB a month to Postgres", "%.2f", func(c IdleCase) float64 { return c.Sent })
+	t.atMost(idleGigabytes, "GB a month from Postgres", "%.2f", func(c IdleCase) float64 { return c.Received })
+	t.atMost(idleConnections, "connections", "%.0f", func(c IdleCase) float64 { return float64(c.Connections) })
+	t.atMost(0, "ERRORs in Postgres's log", "%.0f", func(c IdleCase) float64 { return float64(c.Errors) })
+	t.figure("CPU of Postgres, with the application's", "%.2f s", func(c IdleCase) float64 { return c.Expense.PostgresCPU })
+	t.figure("CPU of the relays", "%.2f s", func(c IdleCase) float64 { return c.Expense.RelayCPU })
+	t.figure("memory of a relay", "%.0f MiB", func(c IdleCase) float64 { return float64(c.Expense.MaxRSS) / (1 << 20) })
+	return append(t.rows, []string{
+		fmt.Sprintf("%d items/s beside new usage", pairItemRate),
+		fmt.Sprintf("p50 %.2f ms", i.Latency.P50),
+		fmt.Sprintf("p99 %.2f ms", i.Latency.P99),
+		fmt.Sprintf("%d ERRORs", i.LoadErrors),
+	})
 }

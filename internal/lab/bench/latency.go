@@ -3,7 +3,6 @@ package bench
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -111,7 +110,6 @@ type latencies struct {
 	provider *measure.Provider
 	floor    turns
 	weir     turns
-	late     time.Duration
 }
 
 // turns collects the results of floor or weir.
@@ -120,10 +118,6 @@ type turns struct {
 	all                        []measure.Arrival
 	spent                      measure.Tab
 	unseen                     float64
-}
-
-func newTurns(s *measure.Server) turns {
-	return turns{claimed: measure.NewHistogram(), arrived: measure.NewHistogram(), accepted: measure.NewHistogram(), spent: measure.Tab{Server: s}}
 }
 
 func (m *latencies) report() *Latency {
@@ -143,17 +137,19 @@ func (m *latencies) report() *Latency {
 }
 
 // weirTurn delivers with a relay.
-func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
+func (m *latencies) weirTurn(ctx context.Context, name string) error {
 	m.Step("turn " + name + ": weir")
-	relay, err := m.Start(ctx, measure.RelaySettings{Lane: measure.StripeLane(m.provider.Address, 64)})
+	relay, err := m.startSending(ctx, measure.WeirLane, m.provider)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, relay.Stop()) }()
-	if err := m.load(ctx, measure.WeirLane, name+":warm", warmUp, nil); err != nil {
-		return err
+	deliver := func(name string, n int) error {
+		if err := m.load(ctx, measure.WeirLane, name, m.options.Rate, n); err != nil {
+			return err
+		}
+		return m.settled(ctx, relay)
 	}
-	if err := m.settled(ctx, relay); err != nil {
+	if err := deliver(name+":warm", warmUp); err != nil {
 		return err
 	}
 	before, err := relay.Cost()
@@ -163,10 +159,7 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 	if err := m.weir.spent.On(ctx); err != nil {
 		return err
 	}
-	if err := m.load(ctx, measure.WeirLane, name, m.items(), nil); err != nil {
-		return err
-	}
-	if err := m.settled(ctx, relay); err != nil {
+	if err := deliver(name, m.items()); err != nil {
 		return err
 	}
 	after, err := relay.Cost()
@@ -190,10 +183,7 @@ func (m *latencies) weirTurn(ctx context.Context, name string) (err error) {
 
 // settled waits until the relay has settled all items.
 func (m *latencies) settled(ctx context.Context, relay *process.Relay) error {
-	return relay.Await(ctx, func() (bool, error) {
-		n, err := m.OpenItems(ctx, measure.WeirLane)
-		return n == 0, err
-	})
+	return relay.AwaitTrue(ctx, m.Pool, measure.SettledSQL, measure.WeirLane)
 }
 
 func (m *latencies) collect(ctx context.Context, name string, t *turns) error {
@@ -225,25 +215,3 @@ func (m *latencies) add(name string, all []measure.Arrival, t *turns) error {
 
 // items returns how many items a turn measures.
 func (m *latencies) items() int { return int(m.options.Rate * m.options.Slice.Seconds()) }
-
-// load commits n items while deliver, if any, delivers them, and returns when both are done.
-func (m *latencies) load(ctx context.Context, lane, name string, n int, deliver func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	delivered := make(chan error, 1)
-	go func() {
-		var err error
-		if deliver != nil {
-			if err = deliver(ctx); err != nil {
-				cancel(err)
-			}
-		}
-		delivered <- err
-	}()
-	p, err := m.produce(ctx, lane, name, m.options.Rate, n, 1)
-	if err != nil {
-		cancel(err)
-	}
-	m.late = max(m.late, p.Late)
-	return errors.Join(err, <-delivered)
-}

@@ -16,11 +16,9 @@ func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err erro
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	m := &latencies{rig: r, options: o, floor: newTurns(r.Server), weir: newTurns(r.Server)}
-	if m.provider, err = measure.Serve(0); err != nil {
-		return nil, err
-	}
-	defer m.provider.Close()
+	m := &latencies{rig: r, options: o, provider: measure.Serve(0)}
+	m.floor.spent.Rig, m.weir.spent.Rig = r.Rig, r.Rig
+	r.DeferFunc(m.provider.Close)
 	for round := range o.Rounds {
 		turns := []func(context.Context, string) error{m.floorTurn, m.weirTurn}
 		first := round % 2 // they alternate, so that a drift of the machine affects both

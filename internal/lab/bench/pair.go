@@ -2,15 +2,15 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/url"
 	"os"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/measure"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/proxy"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // pair is the guide's set-up: two relays in the guide's roles, with the settings that weir init writes for a table.
@@ -19,11 +19,10 @@ type pair struct {
 	pooled      bool // the relays' pools connect to a PgBouncer
 	outboxTable bool // the relays also empty public.outbox
 
-	stripe   *measure.Provider
-	database *url.URL      // as the owner
-	traffic  *trafficMeter // leads to the database
-	relays   []*process.Relay
-	pooler   *postgres.Pooler // runs while the relays do
+	stripe  *measure.Provider
+	traffic *proxy.Proxy // leads to the database
+	relays  []*process.Relay
+	running script.Cleanup // stops the relays and their pooler
 }
 
 const pairApplicationSQL = `
@@ -47,30 +46,27 @@ subscriptions:
       stripe: {subject_kind: kind, mode: test}
 `
 
-// install creates the application, and sets weir up for it. Call close even if it fails.
+func (p *pair) host() string { return fmt.Sprint("127.0.0.1:", p.Cluster.Port()) }
+
+// install creates the application, and sets weir up for it.
 func (p *pair) install(ctx context.Context) (err error) {
-	if p.stripe, err = measure.Serve(0); err != nil {
+	p.stripe = measure.Serve(0)
+	p.DeferFunc(p.stripe.Close)
+	if p.traffic, err = proxy.New(p.host()); err != nil {
 		return err
 	}
-	if p.database, err = url.Parse(p.URL); err != nil {
-		return err
-	}
-	if p.traffic, err = meterTraffic(p.database.Host); err != nil {
-		return err
-	}
+	p.DeferFunc(p.traffic.Close)
 	if err := stage.Execute(ctx, p.URL, pairApplicationSQL); err != nil {
 		return err
 	}
-	settings := fmt.Appendf(nil, "home: production\ndatabase: {url: %q}\nlanes: {stripe: {stripe: {key: %s, url: %q}}}\n",
-		p.URL, measure.SecretKey, "http://"+p.stripe.Address)
-	if err := os.WriteFile(p.Path("weir.yaml"), settings, 0o600); err != nil {
+	if err := p.writeGuideSettings(p.URL, fmt.Sprintf("key: %s, url: %q", measure.SecretKey, "http://"+p.stripe.Address), ""); err != nil {
 		return err
 	}
 	for _, args := range [][]string{
 		{"init", "--table", "calls", "--meter", "tokens", "--old-job", "no", "--apply"},
 		{"migrate", "roles"},
 	} {
-		if _, err := p.Weir(ctx, args...); err != nil {
+		if _, err := p.Weir().Run(ctx, args...); err != nil {
 			return err
 		}
 	}
@@ -79,7 +75,7 @@ func (p *pair) install(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	password, _ := p.database.User.Password()
+	password := p.Cluster.Files().Password
 	return stage.Execute(ctx, p.URL,
 		fmt.Sprintf("ALTER ROLE weir_relay LOGIN PASSWORD '%s'", password),
 		fmt.Sprintf("CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '%s'", password))
@@ -91,48 +87,42 @@ func (p *pair) subscribe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(p.Path("weir.yaml"), append(settings, pairOutboxSettings...), 0o600); err != nil {
+	if err := p.WriteSettings(string(settings) + pairOutboxSettings); err != nil {
 		return err
 	}
-	return p.ConfirmSettings(ctx)
+	return p.Weir().Migrate(ctx)
 }
 
 // restart starts both relays anew. They reach the database at host.
 func (p *pair) restart(ctx context.Context, host string, streams bool, settings ...string) error {
-	if err := p.stop(); err != nil {
+	if err := p.running.Close(); err != nil {
 		return err
 	}
 	poolHost := host
 	if p.pooled {
-		if err := p.startPooler(ctx, host); err != nil {
+		users := map[string]string{"weir_relay": p.Cluster.Files().Password}
+		pooler, err := postgres.StartPooler(ctx, postgres.PoolerOptions{Server: host, Mode: "transaction", Users: users})
+		if err != nil {
 			return err
 		}
-		poolHost = p.pooler.Address()
+		p.running.Defer(pooler.Stop)
+		poolHost = pooler.Address()
 	}
+	o := p.Weir()
+	o.Env = []string{
+		"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", poolHost),
+		"WEIR_DATABASE_REPLICATION_URL=" + p.urlOf("weir_stream", host),
+	}
+	for _, setting := range append(settings, fmt.Sprint("replication.enabled=", streams)) {
+		o.Args = append(o.Args, "--set", setting)
+	}
+	p.relays = nil
 	for range 2 {
-		listen, err := process.FreeAddress()
+		started, err := process.StartListening(o)
 		if err != nil {
 			return err
 		}
-		args := []string{"--set", "http.listen=" + listen, "--set", fmt.Sprint("replication.enabled=", streams)}
-		for _, setting := range settings {
-			args = append(args, "--set", setting)
-		}
-		started, err := process.Start(process.Options{
-			Program: p.Options.Program,
-			Config:  p.Path("weir.yaml"),
-			Home:    p.Dir,
-			Listen:  listen,
-			Log:     p.Options.Log,
-			Args:    args,
-			Env: []string{
-				"WEIR_DATABASE_URL=" + p.urlOf("weir_relay", poolHost),
-				"WEIR_DATABASE_REPLICATION_URL=" + p.urlOf("weir_stream", host),
-			},
-		})
-		if err != nil {
-			return err
-		}
+		p.running.Defer(started.Stop)
 		p.relays = append(p.relays, started)
 		err = started.Await(ctx, func() (bool, error) {
 			up, _ := started.Metric(ctx, "weir_database_up", "") // it may not listen yet
@@ -148,24 +138,6 @@ func (p *pair) restart(ctx context.Context, host string, streams bool, settings 
 	return nil
 }
 
-func (p *pair) startPooler(ctx context.Context, server string) (err error) {
-	password, _ := p.database.User.Password()
-	p.pooler, err = postgres.StartPooler(ctx, postgres.PoolerOptions{
-		Server: server,
-		Mode:   "transaction",
-		Users:  map[string]string{"weir_relay": password},
-	})
-	return err
-}
-
-func (p *pair) urlOf(role, host string) string {
-	address := *p.database
-	password, _ := address.User.Password()
-	address.User = url.UserPassword(role, password)
-	address.Host = host
-	return address.String()
-}
-
 // cost returns the CPU time of both relays, and the memory of the larger one.
 func (p *pair) cost() (sum process.Cost, _ error) {
 	for _, r := range p.relays {
@@ -177,27 +149,4 @@ func (p *pair) cost() (sum process.Cost, _ error) {
 		sum.MaxRSS = max(sum.MaxRSS, one.MaxRSS)
 	}
 	return sum, nil
-}
-
-func (p *pair) stop() (err error) {
-	for _, r := range p.relays {
-		err = errors.Join(err, r.Stop())
-	}
-	p.relays = nil
-	if p.pooler != nil {
-		err = errors.Join(err, p.pooler.Stop())
-		p.pooler = nil
-	}
-	return err
-}
-
-func (p *pair) close() error {
-	err := p.stop()
-	if p.traffic != nil {
-		p.traffic.Close()
-	}
-	if p.stripe != nil {
-		p.stripe.Close()
-	}
-	return errors.Join(err, p.rig.Close())
 }

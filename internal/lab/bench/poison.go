@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/trial/process"
-
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // MeasurePoison measures how much customers for whom the provider fails slow down the others.
@@ -20,10 +20,7 @@ func MeasurePoison(ctx context.Context, o PoisonOptions) (_ *Poison, err error) 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	m := &poisoning{rig: r, options: o, rounds: make([][]measure.Distribution, len(poisoned)), waiting: make([]int, len(poisoned))}
-	for range poisoned {
-		m.all = append(m.all, measure.NewHistogram())
-	}
+	m := &poisoning{rig: r, options: o, shares: make([]others, len(poisoned))}
 	for round := range o.Rounds {
 		for i := range poisoned {
 			share := (round + i) % len(poisoned) // the order changes, so that a drift of the machine affects all
@@ -89,10 +86,7 @@ var poisoned = []struct {
 type poisoning struct {
 	*rig
 	options PoisonOptions
-	all     []measure.Histogram      // by share
-	rounds  [][]measure.Distribution // by share and round
-	waiting []int
-	late    time.Duration
+	shares  []others
 }
 
 // turn delivers with a relay while the provider fails for a share of the customers. It uses a new lane, so that
@@ -100,13 +94,10 @@ type poisoning struct {
 func (m *poisoning) turn(ctx context.Context, round, share int) (err error) {
 	name := fmt.Sprintf("%d.%d", round, poisoned[share].percent)
 	m.Step(fmt.Sprintf("turn %s: %d %% of the customers fail", name, poisoned[share].percent))
-	provider, err := measure.Serve(0)
-	if err != nil {
-		return err
-	}
+	provider := measure.Serve(0)
 	defer provider.Close()
 	lane := fmt.Sprintf("%s_%d_%d", measure.WeirLane, round, share)
-	relay, err := m.Start(ctx, measure.RelaySettings{Name: lane, Lane: measure.StripeLane(provider.Address, 64)})
+	relay, err := m.startSending(ctx, lane, provider)
 	if err != nil {
 		return err
 	}
@@ -120,44 +111,43 @@ func (m *poisoning) turn(ctx context.Context, round, share int) (err error) {
 			return err
 		}
 	}
-	p, err := m.produce(ctx, lane, name, m.options.Rate, int(m.options.Rate*m.options.Slice.Seconds()), 1)
-	if err != nil {
+	if err := m.load(ctx, lane, name, m.options.Rate, int(m.options.Rate*m.options.Slice.Seconds())); err != nil {
 		return err
 	}
-	m.late = max(m.late, p.Late)
-	waiting, err := m.settled(ctx, relay, name, poisoned[share].others)
-	if err != nil {
-		return err
-	}
-	m.waiting[share] += waiting
-	return m.collect(ctx, provider, name, share)
+	return m.timeOthers(ctx, relay, provider, name, poisoned[share].others, &m.shares[share])
 }
 
-func (m *poisoning) collect(ctx context.Context, p *measure.Provider, name string, share int) error {
-	round := measure.NewHistogram()
-	err := m.acceptedAfter(ctx, p, name, poisoned[share].others, round, m.all[share])
-	m.rounds[share] = append(m.rounds[share], round.Summary())
-	return err
+// others is how long the items of the customers take whom a case should leave alone.
+type others struct {
+	all      measure.Histogram // from the commit to that of the acceptance
+	p50, p99 []float64         // by round
+	waiting  int               // items that weren't accepted in time
 }
 
-// acceptedAfter adds to histograms how long a turn's items took, of the customers from others on. An item that still
+// timeOthers waits for a turn's items, of the customers from first on, and adds how long they took. An item that still
 // waits counts as accepted now.
-func (r *rig) acceptedAfter(ctx context.Context, p *measure.Provider, name, others string, to ...measure.Histogram) error {
+func (r *rig) timeOthers(ctx context.Context, relay *process.Relay, p *measure.Provider, name, first string, to *others) error {
+	waiting, err := r.settled(ctx, relay, name, first)
+	if err != nil {
+		return err
+	}
 	all, err := r.Arrivals(ctx, p, name)
+	var round measure.Histogram
 	for _, a := range all {
-		if a.Customer < others {
-			continue
-		}
-		for _, h := range to {
-			h.Add(cmp.Or(a.Accepted, measure.Patience))
+		if a.Customer >= first {
+			round.Add(cmp.Or(a.Accepted, measure.Patience))
+			to.all.Add(cmp.Or(a.Accepted, measure.Patience))
 		}
 	}
+	to.waiting += waiting
+	to.p50 = append(to.p50, round.Summary().P50)
+	to.p99 = append(to.p99, round.Summary().P99)
 	return err
 }
 
 // deliver lets a relay deliver n items.
 func (r *rig) deliver(ctx context.Context, relay *process.Relay, lane, name string, rate float64, n int) error {
-	if _, err := r.produce(ctx, lane, name, rate, n, 1); err != nil {
+	if _, err := r.produce(ctx, lane, name, rate, n); err != nil {
 		return err
 	}
 	_, err := r.settled(ctx, relay, name, "")
@@ -169,34 +159,24 @@ func (r *rig) deliver(ctx context.Context, relay *process.Relay, lane, name stri
 func (r *rig) settled(ctx context.Context, relay *process.Relay, name, others string) (waiting int, err error) {
 	deadline := time.Now().Add(measure.Patience)
 	err = relay.Await(ctx, func() (bool, error) {
-		waiting, err = r.openOf(ctx, name, others)
-		return waiting == 0 || time.Now().After(deadline), err
-	})
-	return waiting, err
-}
-
-// openOf returns how many items with this name are not settled, of the customers from others on.
-func (r *rig) openOf(ctx context.Context, name, others string) (n int, err error) {
-	err = r.Pool.QueryRow(ctx, `
+		waiting, err = fetch.Value[int](ctx, r.Pool, "count the open items", `
 SELECT count(*)
   FROM weir.deliveries
   JOIN weir.outbox o USING (id)
  WHERE open
    AND o.subject_ref ~ ('^' || $1 || ':[0-9]+$')
-   AND o.payload->>'customer' COLLATE "C" >= $2`, r.Prefix+name, others).Scan(&n)
-	return n, err
+   AND o.payload->>'customer' COLLATE "C" >= $2`, r.Prefix+name, others)
+		return waiting == 0 || time.Now().After(deadline), err
+	})
+	return waiting, err
 }
 
 func (m *poisoning) report() *Poison {
 	p := &Poison{Rate: m.options.Rate, Rounds: m.options.Rounds, Kind: m.options.Kind, Goal: poisonGoal, Met: true, Late: measure.Milliseconds(m.late)}
 	for i, s := range poisoned {
-		share := Share{Percent: s.percent, Accepted: m.all[i].Summary(), Waiting: m.waiting[i]}
-		var p50 []float64
-		for round, d := range m.rounds[i] {
-			p50 = append(p50, measure.Ratio(d.P50, m.rounds[0][round].P50))
-			share.Rounds = append(share.Rounds, measure.Ratio(d.P99, m.rounds[0][round].P99))
-		}
-		share.P50, share.P99 = median(p50), median(share.Rounds)
+		found, reference := &m.shares[i], &m.shares[0]
+		share := Share{Percent: s.percent, Accepted: found.all.Summary(), Rounds: ratios(found.p99, reference.p99), Waiting: found.waiting}
+		share.P50, share.P99 = median(ratios(found.p50, reference.p50)), median(share.Rounds)
 		p.Met = p.Met && share.P99 <= p.Goal && share.Waiting == 0
 		p.Shares = append(p.Shares, share)
 	}

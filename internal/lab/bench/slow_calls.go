@@ -41,10 +41,7 @@ func (r *rig) slowCalls(ctx context.Context, items int) (all []SlowCalls, err er
 
 // slowBacklog returns the time from the first request that is billed to the last.
 func (r *rig) slowBacklog(ctx context.Context, items int, latency time.Duration) (took time.Duration, err error) {
-	p, err := measure.Serve(latency)
-	if err != nil {
-		return 0, err
-	}
+	p := measure.Serve(latency)
 	defer p.Close()
 	lane := fmt.Sprint("slow_", latency.Milliseconds())
 	if err := r.Enqueue(ctx, lane, lane, items); err != nil {

@@ -48,7 +48,7 @@ func (r *usageRig) companies(ctx context.Context) []company {
 		}
 	}
 	streams := func(turn func() error) error {
-		relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane()})
+		relay, err := r.Start(ctx, measure.RelaySettings{Lane: nullLane})
 		if err != nil {
 			return err
 		}
@@ -89,11 +89,7 @@ func (r *usageRig) ingestRounds(ctx context.Context, o UsageOptions) ([]Ingest, 
 			p.Rate = median(p.Rates)
 			p.Ratio = measure.Ratio(p.Rate, found[i].Alone.Rate)
 		}
-		var ratios []float64
-		for round, rate := range found[i].Both.Rates {
-			ratios = append(ratios, measure.Ratio(rate, found[i].Streamed.Rates[round]))
-		}
-		found[i].Counting = median(ratios)
+		found[i].Counting = median(ratios(found[i].Both.Rates, found[i].Streamed.Rates))
 	}
 	return found, nil
 }
@@ -120,8 +116,5 @@ func (r *usageRig) ingestTurn(ctx context.Context, slice time.Duration, found []
 
 // tidy does now what autovacuum would do for the rows of earlier turns, in the middle of this one.
 func (r *usageRig) tidy(ctx context.Context) error {
-	if _, err := r.Pool.Exec(ctx, `VACUUM weir.usage`); err != nil {
-		return fmt.Errorf("vacuum the usage: %w", err)
-	}
-	return nil
+	return r.Exec(ctx, "vacuum the usage", `VACUUM weir.usage`)
 }

@@ -47,11 +47,9 @@ func (r *usageRig) soFar(ctx context.Context, series int, d time.Duration) (all 
 	}
 	r.inserted.Add(tag.RowsAffected())
 	err = r.whileCounting(ctx, usageRelay, func(relay *process.Relay) error {
-		err := relay.Await(ctx, func() (sent bool, err error) { // the past month's items, all at once
-			err = r.Pool.QueryRow(ctx, `
-SELECT NOT EXISTS (SELECT FROM weir.windows WHERE next_at < now() + interval '10 seconds') AND NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`).Scan(&sent)
-			return sent, err
-		})
+		// The past month's items are sent all at once.
+		err := relay.AwaitTrue(ctx, r.Pool, `
+SELECT NOT EXISTS (SELECT FROM weir.windows WHERE next_at < now() + interval '10 seconds') AND NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`)
 		if err != nil {
 			return err
 		}
@@ -97,7 +95,7 @@ func (r *usageRig) askBeside(ctx context.Context, tenants int, rate float64, d t
 		s.Rate, err = r.ingest(ctx, ways[0], d, rate)
 		return err
 	})
-	h := measure.NewHistogram()
+	var h measure.Histogram
 	for i := 0; err == nil && (i == 0 || wait.For(asking, time.Millisecond) == nil); i++ {
 		began := time.Now()
 		err = ask(i)

@@ -6,7 +6,29 @@ import (
 	"github.com/weir-relay/weir/internal/trial/measure"
 )
 
-// The Rows methods return the reports of weir bench as tables.
+// sideBySide is a table with a column for each case.
+type sideBySide[T any] struct {
+	cases  []T
+	judged T // the case that has to meet the goals
+	rows   [][]string
+}
+
+func (t *sideBySide[T]) add(name string, cell func(T) string, more ...string) {
+	row := []string{name}
+	for _, c := range t.cases {
+		row = append(row, cell(c))
+	}
+	t.rows = append(t.rows, append(row, more...))
+}
+
+func (t *sideBySide[T]) figure(name, format string, of func(T) float64, more ...string) {
+	t.add(name, func(c T) string { return fmt.Sprintf(format, of(c)) }, more...)
+}
+
+// atMost adds a figure that has a goal.
+func (t *sideBySide[T]) atMost(most float64, name, format string, of func(T) float64) {
+	t.figure(name, format, of, measure.GoalWords("≤", most, of(t.judged) <= most))
+}
 
 // Rows returns the report as a table.
 func (l *Latency) Rows() [][]string {
@@ -17,14 +39,9 @@ func (l *Latency) Rows() [][]string {
 		{"ratio p10", fmt.Sprintf("%.2f", l.Ratio.P10), "what a quiet machine would show"},
 		{"ratio p50", fmt.Sprintf("%.2f", l.Ratio.P50), measure.GoalWords("≤", l.Goal.P50, l.Ratio.P50 <= l.Goal.P50)},
 		{"ratio p99", fmt.Sprintf("%.2f", l.Ratio.P99), measure.GoalWords("≤", l.Goal.P99, l.Ratio.P99 <= l.Goal.P99)},
+		l.FloorSlowest.row("floor"), l.WeirSlowest.row("weir"),
+		{"claims before the commit could be seen", fmt.Sprintf("%.3f", l.Unseen)},
 	}
-	for _, of := range []struct {
-		name string
-		s    Slowest
-	}{{"floor", l.FloorSlowest}, {"weir", l.WeirSlowest}} {
-		rows = append(rows, []string{of.name + ", slowest hundredth", fmt.Sprintf("%.2f ms to the claim, and %.2f ms to the provider", of.s.Claimed, of.s.Arrived)})
-	}
-	rows = append(rows, []string{"claims before the commit could be seen", fmt.Sprintf("%.3f", l.Unseen)})
 	if l.Busy != nil {
 		rows = append(rows, l.Busy.rows()...)
 	}
@@ -32,6 +49,10 @@ func (l *Latency) Rows() [][]string {
 		rows = append(rows, l.Started.rows()...)
 	}
 	return append(rows, expenses("floor", l.FloorExpense, "weir", l.WeirExpense)...)
+}
+
+func (s Slowest) row(name string) []string {
+	return []string{name + ", slowest hundredth", fmt.Sprintf("%.2f ms to the claim, and %.2f ms to the provider", s.Claimed, s.Arrived)}
 }
 
 // Rows returns the report as a table.
@@ -129,18 +150,18 @@ func rates(v []float64) string { return fmt.Sprintf("rounds %.0f", v) }
 
 // expenses returns the costs of reference and weir.
 func expenses(reference string, a measure.Expense, weir string, b measure.Expense) [][]string {
-	rows := [][]string{{"cost", reference, weir}}
-	add := func(name, format string, x, y any) {
-		rows = append(rows, []string{name, fmt.Sprintf(format, x), fmt.Sprintf(format, y)})
+	row := func(name, format string, x, y float64) []string {
+		return []string{name, fmt.Sprintf(format, x), fmt.Sprintf(format, y)}
 	}
-	add("log written an item", "%.0f B", a.WALBytes, b.WALBytes)
-	add("HOT updates", "%.2f", a.HOT, b.HOT)
-	add("CPU of Postgres", "%.2f s", a.PostgresCPU, b.PostgresCPU)
-	add("CPU of the client, of the relay", "%.2f s", a.RelayCPU, b.RelayCPU)
-	add("CPU an item", "%.1f µs", a.CPUPerItem, b.CPUPerItem)
-	rows = append(rows,
-		[]string{"memory of the relay", "", measure.Mebibytes(b.MaxRSS) + " at most"})
-	return rows
+	return [][]string{
+		{"cost", reference, weir},
+		row("log written an item", "%.0f B", a.WALBytes, b.WALBytes),
+		row("HOT updates", "%.2f", a.HOT, b.HOT),
+		row("CPU of Postgres", "%.2f s", a.PostgresCPU, b.PostgresCPU),
+		row("CPU of the client, of the relay", "%.2f s", a.RelayCPU, b.RelayCPU),
+		row("CPU an item", "%.1f µs", a.CPUPerItem, b.CPUPerItem),
+		{"memory of the relay", "", measure.Mebibytes(b.MaxRSS) + " at most"},
+	}
 }
 
 // Rows returns the report as a table.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 
@@ -128,15 +126,11 @@ func (r *rig) followTables(ctx context.Context, conn *pgx.Conn) error {
 	if _, err := conn.Exec(ctx, sql+"RESET ALL", pgx.QueryExecModeSimpleProtocol); err != nil {
 		return err
 	}
-	if err := os.WriteFile(r.Path("weir.yaml"), []byte(followedSettings), 0o600); err != nil {
+	if err := r.WriteSettings(fmt.Sprintf("database: {url: %q}", r.URL) + followedSettings); err != nil {
 		return err
 	}
-	migrate := exec.CommandContext(ctx, r.Options.Program, "migrate", "up", "--config", r.Path("weir.yaml"))
-	migrate.Env = []string{"WEIR_DATABASE_URL=" + r.URL}
-	if output, err := migrate.CombinedOutput(); err != nil {
-		return fmt.Errorf("weir migrate up: %w: %s", err, output)
-	}
-	return nil
+	_, err := r.Weir().Run(ctx, "migrate", "up")
+	return err
 }
 
 const followedSettings = `
@@ -149,7 +143,6 @@ usage:
 
 // costOfRow returns the backend's CPU time in microseconds.
 func (o TriggersOptions) costOfRow(ctx context.Context, conn *pgx.Conn, way, sql string) (float64, error) {
-	backend := int(conn.PgConn().PID())
 	first := 1
 	rows := o.Statements
 	if way == "bulk" {
@@ -157,16 +150,17 @@ func (o TriggersOptions) costOfRow(ctx context.Context, conn *pgx.Conn, way, sql
 		rows = o.Bulk
 		sql = strings.Replace(sql, "id = ", "id <= ", 1)
 	}
-	before, err := process.ThreadCPU(backend)
-	for id := first; id <= rows && err == nil; id++ {
-		if way == "prepared" {
-			_, err = conn.Exec(ctx, sql, pgx.QueryExecModeCacheStatement, id)
-		} else {
-			err = conn.PgConn().Exec(ctx, strings.Replace(sql, "$1", strconv.Itoa(id), 1)).Close()
+	took, err := process.BackendCPU(conn, func() (err error) {
+		for id := first; id <= rows && err == nil; id++ {
+			if way == "prepared" {
+				_, err = conn.Exec(ctx, sql, pgx.QueryExecModeCacheStatement, id)
+			} else {
+				err = conn.PgConn().Exec(ctx, strings.Replace(sql, "$1", strconv.Itoa(id), 1)).Close()
+			}
 		}
-	}
-	after, unread := process.ThreadCPU(backend)
-	return float64((after - before).Microseconds()) / float64(rows), errors.Join(err, unread)
+		return err
+	})
+	return float64(took.Microseconds()) / float64(rows), err
 }
 
 // Rows returns the report as a table.

@@ -10,8 +10,7 @@ import (
 
 // command returns a command of weir's, with the demo's configuration.
 func (d *Demo) command(ctx context.Context, args ...string) *exec.Cmd {
-	command := exec.CommandContext(ctx, d.options.Program, append(args, "--config", d.config)...)
-	command.Env = []string{"HOME=" + d.dir}
+	command := d.program.Command(ctx, append(args, "--config", d.Config())...)
 	command.Stderr = d.options.Log
 	return command
 }

@@ -2,10 +2,8 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,9 +13,11 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/internal/trial/sample"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -32,14 +32,10 @@ func Start(ctx context.Context, o Options) (_ *Demo, err error) {
 	if o.Progress == nil {
 		o.Progress = func(Progress) {}
 	}
-	d := &Demo{options: o, hook: hook{received: map[string]Crossing{}}}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, d.Close())
-		}
-	}()
+	d := &Demo{options: o, program: process.Options{Program: o.Program, Log: o.Log}, hook: hook{received: map[string]Crossing{}}}
+	defer d.CloseIfFailed(&err)
 	d.step("starting Postgres")
-	if d.dir, err = os.MkdirTemp("", "weir-demo-"); err != nil {
+	if d.program.Home, err = d.TempDir("weir-demo-"); err != nil {
 		return nil, err
 	}
 	// Latency is measured from the commit times.
@@ -47,24 +43,26 @@ func Start(ctx context.Context, o Options) (_ *Demo, err error) {
 	if err != nil {
 		return nil, err
 	}
+	d.Defer(d.cluster.Stop)
 	if err := migrations.Up(ctx, d.URL()); err != nil {
 		return nil, err
 	}
 	if d.pool, err = connect.Open(ctx, d.URL(), 8, nil); err != nil {
 		return nil, err
 	}
+	d.DeferFunc(d.pool.Close)
 	d.metering = &metering{pool: d.pool, now: time.Now(), byCustomer: map[string]float64{}}
 	if d.webhooks, err = process.FreeAddress(); err != nil {
 		return nil, err
 	}
-	if err := d.serveStripe(ctx); err != nil {
+	if err := d.serveStripe(); err != nil {
 		return nil, err
 	}
-	if d.listen, err = process.FreeAddress(); err != nil {
+	if d.program.Listen, err = process.FreeAddress(); err != nil {
 		return nil, err
 	}
-	d.config = filepath.Join(d.dir, "weir.yaml")
-	if err := os.WriteFile(d.config, []byte(d.yaml()), 0o600); err != nil {
+	d.program.Config = filepath.Join(d.program.Home, "weir.yaml")
+	if err := os.WriteFile(d.program.Config, []byte(d.yaml()), 0o600); err != nil {
 		return nil, err
 	}
 	if err := os.WriteFile(d.passwords(), []byte(d.cluster.PasswordLine()), 0o600); err != nil {
@@ -105,19 +103,18 @@ const (
 	webhookSecret = "whsec_demo"
 )
 
-// Demo is a demo that has been set up.
+// Demo is a demo that has been set up. Close stops everything that Start and Run started, and removes its files.
 type Demo struct {
+	script.Cleanup
 	options  Options
-	dir      string
+	program  process.Options // how weir runs
 	cluster  *postgres.Cluster
 	pool     *connect.Pool
 	stripe   *sandbox.Sandbox
-	server   *http.Server
-	address  string // of the sandbox
-	listen   string // of the relay
-	webhooks string // of the relay, for Stripe's error reports
+	seller   localhttp.Stripe  // calls the sandbox
+	server   *localhttp.Server // serves it
+	webhooks string            // of the relay, for Stripe's error reports
 	meters   []string
-	config   string // the relay's configuration file
 	relay    *process.Relay
 	metering *metering
 	producer producer
@@ -149,18 +146,18 @@ lanes:
     stripe:
       key: %s
       webhook_secret: %s
-      url: http://%s
+      url: %s
       rate: -1
       timeout: 2s
   %[8]s:
     type: webhook
-    webhook: {url: "http://%[7]s/%[8]s", networks: [127.0.0.1/32], timeout: 2s}
-`, d.URL(), usageMeter, d.listen, d.webhooks, secretKey, webhookSecret, d.address, limitLane, promptMeter)
+    webhook: {url: "%[7]s/%[8]s", networks: [127.0.0.1/32], timeout: 2s}
+`, d.URL(), usageMeter, d.program.Listen, d.webhooks, secretKey, webhookSecret, d.Stripe(), limitLane, promptMeter)
 }
 
 // serveStripe starts the sandbox, and the application's webhook beside it. The sandbox loses one response in a hundred, and
 // fails as many requests.
-func (d *Demo) serveStripe(ctx context.Context) error {
+func (d *Demo) serveStripe() error {
 	var meters []sandbox.Meter
 	d.meters = sample.Meters()
 	for _, name := range append(d.meters, usageMeter, promptMeter) {
@@ -174,17 +171,14 @@ func (d *Demo) serveStripe(ctx context.Context) error {
 		Start:     d.metering.subscribedAt(),
 		Invoicing: sandbox.Invoicing{Grace: -1, Readings: sandbox.Readings{QuantityDecimal: true}},
 	})
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return fmt.Errorf("serve the Stripe sandbox: %w", err)
-	}
-	d.address = socket.Addr().String()
+	d.seller = localhttp.Stripe{Handler: d.stripe.Handler(), Key: secretKey}
 	routes := http.NewServeMux()
 	routes.Handle("/", d.stripe.Handler())
 	routes.Handle("POST /"+limitLane, &d.hook)
-	d.server = &http.Server{Handler: routes, ReadHeaderTimeout: 10 * time.Second}
-	go d.server.Serve(socket) //nolint:errcheck // it ends with Close
-	if err := d.subscribe(ctx); err != nil {
+	d.server = localhttp.Serve(routes)
+	d.DeferFunc(d.server.Close)
+	d.DeferFunc(d.stripe.Close)
+	if err := d.subscribe(); err != nil {
 		return fmt.Errorf("create subscriptions: %w", err)
 	}
 	for _, rule := range []fault.Rule{
@@ -213,38 +207,16 @@ func (d *Demo) Psql() string {
 	return fmt.Sprintf("PGPASSFILE=%s psql -h 127.0.0.1 -p %d -U postgres", sanitize.Argument(d.passwords()), d.cluster.Port())
 }
 
-func (d *Demo) passwords() string { return filepath.Join(d.dir, "pgpass") }
+func (d *Demo) passwords() string { return filepath.Join(d.program.Home, "pgpass") }
 
 // Stripe returns the base URL of the sandbox.
-func (d *Demo) Stripe() string { return "http://" + d.address }
+func (d *Demo) Stripe() string { return d.server.URL }
 
 // Listen returns the base URL of the relay's metrics and status.
-func (d *Demo) Listen() string { return "http://" + d.listen }
+func (d *Demo) Listen() string { return "http://" + d.program.Listen }
 
 // Config returns the path of the relay's configuration file.
-func (d *Demo) Config() string { return d.config }
-
-// Close stops everything that Start started, and removes its files.
-func (d *Demo) Close() error {
-	var errs []error
-	if d.relay != nil {
-		errs = append(errs, d.relay.Stop())
-	}
-	if d.server != nil {
-		d.stripe.Close()
-		errs = append(errs, d.server.Close())
-	}
-	if d.pool != nil {
-		d.pool.Close()
-	}
-	if d.cluster != nil {
-		errs = append(errs, d.cluster.Stop())
-	}
-	if d.dir != "" {
-		errs = append(errs, os.RemoveAll(d.dir))
-	}
-	return errors.Join(errs...)
-}
+func (d *Demo) Config() string { return d.program.Config }
 
 func (d *Demo) step(what string) {
 	p := Progress{Step: what, Total: len(d.producer.items), Enqueued: int(d.producer.enqueued.Load())}

@@ -4,12 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/machine"
@@ -94,17 +90,13 @@ func (d *Demo) evidence(ctx context.Context) (*Evidence, error) {
 		}
 	}
 	items := []outbox.Item{usage(customerDrift, "10"), usage(customerUncertain, "7"), usage(customerGone, "3"), d.cancellation()}
-	err = pgx.BeginFunc(ctx, d.pool, func(tx pgx.Tx) error {
-		_, err := outbox.Enqueue(ctx, tx, items...)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("enqueue: %w", err)
-	}
-	if err := d.reportPastWeir(ctx, meter, hour); err != nil {
+	if err := enqueue(ctx, d.pool, items); err != nil {
 		return nil, err
 	}
-	if err := d.relay.Await(ctx, func() (bool, error) { return d.atRest(ctx) }); err != nil {
+	if err := d.seller.Report("somebody-else-1", meter, customerDrift, 5, hour.Add(time.Minute)); err != nil {
+		return nil, fmt.Errorf("report usage past weir: %w", err)
+	}
+	if err := d.relay.AwaitTrue(ctx, d.pool, atRestSQL); err != nil {
 		return nil, fmt.Errorf("wait for the corrections: %w", err)
 	}
 	if err := d.stripe.Publish(ctx); err != nil {
@@ -123,18 +115,6 @@ func (d *Demo) cancellation() outbox.Item {
 		TenantKey: first.TenantKey, SubjectKind: "adjustment", SubjectRef: "cancel:" + identifier, Mode: "test", MappingVersion: "1",
 		Payload: map[string]string{"cancel": identifier, "meter": payload.Meter},
 	}
-}
-
-// reportPastWeir reports usage directly to Stripe, like a service that has the key and doesn't use weir.
-func (d *Demo) reportPastWeir(ctx context.Context, meter string, hour time.Time) error {
-	form := url.Values{
-		"event_name": {meter}, "identifier": {"somebody-else-1"}, "timestamp": {fmt.Sprint(hour.Add(time.Minute).Unix())},
-		"payload[stripe_customer_id]": {customerDrift}, "payload[value]": {"5"},
-	}
-	if err := d.call(ctx, http.MethodPost, "/v1/billing/meter_events", new(struct{}), form); err != nil {
-		return fmt.Errorf("report usage past weir: %w", err)
-	}
-	return nil
 }
 
 // collectEvidence runs the commands that a person would run, and collects their results.

@@ -2,13 +2,11 @@ package demo
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -43,16 +41,12 @@ func (lines Lines) Err() (err error) {
 
 // subscribe gives each customer of the raw usage a daily subscription, whose period ends where their usage does. Its
 // invoice stays a draft until invoices finalizes it.
-func (d *Demo) subscribe(ctx context.Context) error {
-	var price struct{ ID string }
-	err := d.call(ctx, http.MethodPost, "/v1/prices", &price, url.Values{
-		"currency": {"usd"}, "unit_amount": {"1"}, "product_data[name]": {"Requests"},
-		"recurring[interval]": {"day"}, "recurring[usage_type]": {"metered"}, "recurring[meter]": {"mtr_test_" + usageMeter},
-	})
+func (d *Demo) subscribe() error {
+	price, err := d.seller.AddPrice("Requests", "mtr_test_"+usageMeter, "day", 1)
 	for i := 0; i < usageCustomers && err == nil; i++ {
-		err = d.call(ctx, http.MethodPost, "/v1/subscriptions", new(struct{}), url.Values{
-			"customer": {usageCustomer(i)}, "items[0][price]": {price.ID}, "billing_mode[type]": {"flexible"},
-		})
+		err = d.seller.Call(http.MethodPost, "/v1/subscriptions", url.Values{
+			"customer": {usageCustomer(i)}, "items[0][price]": {price}, "billing_mode[type]": {"flexible"},
+		}, &struct{}{})
 	}
 	d.stripe.SetTime(time.Now())
 	return err
@@ -62,7 +56,7 @@ func (d *Demo) subscribe(ctx context.Context) error {
 func (d *Demo) invoices(ctx context.Context) (lines Lines, err error) {
 	d.step("Stripe finalizes the invoices")
 	var drafts struct{ Data []struct{ ID string } }
-	if err := d.call(ctx, http.MethodGet, "/v1/invoices?status=draft", &drafts, nil); err != nil {
+	if err := d.seller.Call(http.MethodGet, "/v1/invoices", url.Values{"status": {"draft"}}, &drafts); err != nil {
 		return nil, err
 	}
 	for _, draft := range drafts.Data {
@@ -74,7 +68,7 @@ func (d *Demo) invoices(ctx context.Context) (lines Lines, err error) {
 				}
 			}
 		}
-		if err := d.call(ctx, http.MethodPost, "/v1/invoices/"+draft.ID+"/finalize", &final, nil); err != nil {
+		if err := d.seller.Call(http.MethodPost, "/v1/invoices/"+draft.ID+"/finalize", nil, &final); err != nil {
 			return nil, err
 		}
 		for _, l := range final.Lines.Data {
@@ -101,23 +95,4 @@ func (d *Demo) invoices(ctx context.Context) (lines Lines, err error) {
 		}
 	}
 	return lines, nil
-}
-
-// call makes a request to the sandbox, like a service that has the key, and parses the response.
-func (d *Demo) call(ctx context.Context, method, path string, into any, form url.Values) error {
-	request, err := http.NewRequestWithContext(ctx, method, d.Stripe()+path, strings.NewReader(form.Encode()))
-	if err != nil {
-		return err
-	}
-	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	request.Header.Set("Authorization", "Bearer "+secretKey)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %s", method, path, response.Status)
-	}
-	return json.NewDecoder(response.Body).Decode(into)
 }

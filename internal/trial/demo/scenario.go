@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"sync/atomic"
@@ -13,7 +12,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -25,8 +27,8 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, d.options.Deadline,
 		fmt.Errorf("the demo did not finish within %v: the machine may be overloaded", d.options.Deadline))
 	defer cancel()
-	stopShowing := d.show(ctx)
-	defer stopShowing()
+	stopShowing := script.Repeat(ctx, showEvery, showEvery, func() error { d.step(""); return nil })
+	defer stopShowing() //nolint:errcheck // no step fails
 
 	d.step("starting the relay")
 	if err := d.start(ctx); err != nil {
@@ -69,7 +71,7 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	if err := <-produced; err != nil {
 		return nil, err
 	}
-	if err := d.relay.Await(ctx, func() (bool, error) { return d.atRest(ctx) }); err != nil {
+	if err := d.relay.AwaitTrue(ctx, d.pool, atRestSQL); err != nil {
 		return nil, fmt.Errorf("wait for the last item: %w", err)
 	}
 	report, err := d.report(ctx, outage, time.Since(start))
@@ -99,49 +101,20 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 // outage returns how long no relay streamed.
 type outage struct{ from, to time.Time }
 
-// atRest reports whether no item is left to work on.
-func (d *Demo) atRest(ctx context.Context) (bool, error) {
-	var open bool
-	err := d.pool.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.deliveries WHERE open)`).Scan(&open)
-	return !open, err
-}
+// atRestSQL reports whether no item is left to work on.
+const atRestSQL = `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`
 
-// show reports the progress a few times a second, until stopped.
-func (d *Demo) show(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		tick := time.NewTicker(150 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				d.step("")
-			}
-		}
-	}()
-	return func() {
-		cancel(errors.New("the demo has ended"))
-		<-ended
-	}
-}
+// showEvery is how often the progress is reported.
+const showEvery = 150 * time.Millisecond
 
 // start runs the relay, with additional arguments, and returns once it streams.
 func (d *Demo) start(ctx context.Context, args ...string) (err error) {
-	d.relay, err = process.Start(process.Options{
-		Program: d.options.Program,
-		Config:  d.config,
-		Home:    d.dir,
-		Listen:  d.listen,
-		Log:     d.options.Log,
-		Args:    args,
-	})
-	if err != nil {
+	o := d.program
+	o.Args = args
+	if d.relay, err = process.Start(o); err != nil {
 		return err
 	}
+	d.Defer(d.relay.Stop)
 	return d.relay.AwaitStreaming(ctx)
 }
 
@@ -168,21 +141,23 @@ func (p *producer) run(ctx context.Context, pool *connect.Pool, rate int) error 
 	start := time.Now()
 	for i, size := 0, 1; i < len(p.items); size = size%5 + 1 {
 		batch := p.items[i:min(i+size, len(p.items))]
-		err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-			_, err := outbox.Enqueue(ctx, tx, batch...)
+		if err := enqueue(ctx, pool, batch); err != nil {
 			return err
-		})
-		if err != nil {
-			return fmt.Errorf("enqueue: %w", err)
 		}
 		i += len(batch)
 		p.enqueued.Store(int64(i))
 		due := start.Add(time.Duration(i) * time.Second / time.Duration(rate))
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(time.Until(due)):
+		if err := wait.For(ctx, time.Until(due)); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// enqueue commits items in one transaction.
+func enqueue(ctx context.Context, pool *connect.Pool, items []outbox.Item) error {
+	return fetch.Wrap("enqueue", pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		_, err := outbox.Enqueue(ctx, tx, items...)
+		return err
+	}))
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 )
 
@@ -36,10 +38,7 @@ func (c Crossings) Err() error {
 
 // setLimit gives the first customer a threshold, once weir knows its billing period. The threshold dates from before that.
 func (d *Demo) setLimit(ctx context.Context) error {
-	err := d.relay.Await(ctx, func() (known bool, err error) {
-		err = d.pool.QueryRow(ctx, `SELECT EXISTS (SELECT FROM weir.edges WHERE tenant_key = $1)`, usageCustomer(0)).Scan(&known)
-		return known, err
-	})
+	err := d.relay.AwaitTrue(ctx, d.pool, `SELECT EXISTS (SELECT FROM weir.edges WHERE tenant_key = $1)`, usageCustomer(0))
 	if err != nil {
 		return err
 	}
@@ -71,11 +70,8 @@ func (h *hook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.received[r.Header.Get("webhook-id")] = c
 }
 
-func (h *hook) crossings() (all Crossings) {
+func (h *hook) crossings() Crossings {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, c := range h.received {
-		all = append(all, c)
-	}
-	return all
+	return slices.Collect(maps.Values(h.received))
 }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // Usage is the result of a demo's first part: raw usage that weir adds up. The four values must be equal.
@@ -82,10 +84,7 @@ func (d *Demo) killInCut(ctx context.Context) error {
 		if _, err := tx.Exec(ctx, `LOCK TABLE weir.outbox IN SHARE MODE`); err != nil {
 			return err
 		}
-		err := d.relay.Await(ctx, func() (waits bool, err error) {
-			err = tx.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.outbox'::regclass AND NOT granted)`).Scan(&waits)
-			return waits, err
-		})
+		err := d.relay.AwaitTrue(ctx, tx, `SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.outbox'::regclass AND NOT granted)`)
 		if err != nil {
 			return err
 		}
@@ -96,15 +95,8 @@ func (d *Demo) killInCut(ctx context.Context) error {
 
 // awaitBilled waits until all usage is counted, enqueued and accepted.
 func (d *Demo) awaitBilled(ctx context.Context, m *metering) error {
-	err := d.relay.Await(ctx, func() (done bool, err error) {
-		err = d.pool.QueryRow(ctx, `
+	return fetch.Wrap("wait for the usage", d.relay.AwaitTrue(ctx, d.pool, `
 SELECT (SELECT rows >= $1 FROM weir.cursors)
    AND NOT EXISTS (SELECT FROM weir.windows WHERE next_at IS NOT NULL)
-   AND NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`, m.rows).Scan(&done)
-		return done, err
-	})
-	if err != nil {
-		return fmt.Errorf("wait for the usage: %w", err)
-	}
-	return nil
+   AND NOT EXISTS (SELECT FROM weir.deliveries WHERE open)`, m.rows))
 }

@@ -1,5 +1,7 @@
 package experiments
 
+import "github.com/weir-relay/weir/exporter"
+
 // assumption is something that weir relies on, and that only Stripe can confirm.
 type assumption struct {
 	name   string // never changes: scripts read it
@@ -119,25 +121,27 @@ var assumptions = []assumption{
 	{
 		name:   "future",
 		claim:  "A timestamp 15 minutes ahead is refused, and weir retries it",
-		judge:  judgeFuture,
+		judge:  func(o *observation) finding { return refusedAs(o.tooNew, exporter.Retry, "timestamp_in_future") },
 		effect: "If the database's clock is ahead, usage would stay unbilled until a person sends it again.",
 	},
 	{
-		name:   "too_old",
-		claim:  "A timestamp 37 days old is refused as too old",
-		judge:  judgeTooOld,
+		name:  "too_old",
+		claim: "A timestamp 37 days old is refused as too old",
+		judge: func(o *observation) finding {
+			return refusedAs(o.tooOld, exporter.Rejected, "timestamp_too_far_in_past")
+		},
 		effect: "Such usage stays unbilled either way, but weir would not recognise it as late usage.",
 	},
 	{
 		name:   "unknown_meter",
 		claim:  "An event for an unknown meter is refused",
-		judge:  judgeUnknownMeter,
+		judge:  func(o *observation) finding { return refusedAs(o.noMeter, exporter.Quarantined, "meter_inactive") },
 		effect: "Such usage stays unbilled either way, but weir would not name the meter as the cause.",
 	},
 	{
 		name:  "unknown_customer",
 		claim: "An event for an unknown customer is refused, or named in an error report",
-		judge: judgeUnknownCustomer,
+		judge: func(o *observation) finding { return o.refusedOrReported(o.noCustomer) },
 		effect: "Such usage would stay unbilled while its item looks delivered. " +
 			"Only the comparison with Stripe's sums would show it, so keep reconciling on.",
 	},
@@ -201,7 +205,7 @@ var assumptions = []assumption{
 		name:  "stream_negative",
 		claim: "A negative value on the stream lowers the sum",
 		needs: negativeCounted,
-		judge: judgeStreamNegative,
+		judge: func(o *observation) finding { return o.streamedValue(streamNegativeHour, "5", "7", o.streamNegative) },
 		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
 			"customers would pay for usage that you have corrected. Don't set stream: true.",
 
@@ -211,7 +215,9 @@ var assumptions = []assumption{
 		name:  "stream_fraction",
 		claim: "A value with decimals on the stream counts exactly",
 		needs: fractionKept,
-		judge: judgeStreamFraction,
+		judge: func(o *observation) finding {
+			return o.streamedValue(streamFractionHour, "2.25", "2.25", o.streamFraction)
+		},
 		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
 			"usage with decimals would be billed wrongly, or not at all. Don't set stream: true.",
 
@@ -220,7 +226,7 @@ var assumptions = []assumption{
 	{
 		name:   "outage_check",
 		claim:  "The request with which a lane checks an outage shows that Stripe works",
-		judge:  judgeOutageCheck,
+		judge:  func(o *observation) finding { return probePassed(o.probe, o.last) },
 		effect: "A few failing items could pause a lane, and it would resume later after an outage. Usage would be late.",
 	},
 	{

@@ -341,20 +341,6 @@ func judgeNearFuture(o *observation) finding {
 	return o.counted(decimal.NewFromInt(got), want, want, o.soon)
 }
 
-func judgeFuture(o *observation) finding {
-	return refusedAs(o.tooNew, exporter.Retry, "timestamp_in_future")
-}
-
-func judgeTooOld(o *observation) finding {
-	return refusedAs(o.tooOld, exporter.Rejected, "timestamp_too_far_in_past")
-}
-
-func judgeUnknownMeter(o *observation) finding {
-	return refusedAs(o.noMeter, exporter.Quarantined, "meter_inactive")
-}
-
-func judgeUnknownCustomer(o *observation) finding { return o.refusedOrReported(o.noCustomer) }
-
 func judgeBatch(o *observation) finding {
 	d := o.batch
 	if d.Health != exporter.Unauthorized {
@@ -401,8 +387,6 @@ func judgeBatchReport(o *observation) finding {
 	}
 	return f
 }
-
-func judgeOutageCheck(o *observation) finding { return probePassed(o.probe, o.last) }
 
 func judgeStreamOutageCheck(o *observation) finding {
 	if !o.batch.accepted() {

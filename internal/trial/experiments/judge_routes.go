@@ -42,14 +42,6 @@ func judgeStreamCancellation(o *observation) finding {
 	return o.cancelled(streamCancelHour, o.streamMistakeCounted, o.streamCancellation, o.streamMistake)
 }
 
-func judgeStreamNegative(o *observation) finding {
-	return o.streamedValue(streamNegativeHour, "5", "7", o.streamNegative)
-}
-
-func judgeStreamFraction(o *observation) finding {
-	return o.streamedValue(streamFractionHour, "2.25", "2.25", o.streamFraction)
-}
-
 // judgeStreamZero needs the reports, since no sum shows a 0. Once they name the bad event of a later batch, they would
 // have this one too.
 func judgeStreamZero(o *observation) finding {

@@ -18,12 +18,13 @@ func (r *Rig) putAtDistance(roundTrip time.Duration) error {
 	if err != nil || address.Hostname() == "" || address.Query().Has("host") || address.Query().Has("port") {
 		return errors.New("--distance needs the server's TCP address: write the database's URL as postgres://user@host:port/name")
 	}
-	r.network, err = proxy.New(net.JoinHostPort(address.Hostname(), cmp.Or(address.Port(), "5432")))
+	network, err := proxy.New(net.JoinHostPort(address.Hostname(), cmp.Or(address.Port(), "5432")))
 	if err != nil {
 		return fmt.Errorf("put Postgres at a distance: %w", err)
 	}
-	r.network.SetDistance(roundTrip)
-	address.Host = r.network.Address()
+	r.DeferFunc(network.Close)
+	network.SetDistance(roundTrip)
+	address.Host = network.Address()
 	r.distantURL = address.String()
 	return nil
 }

@@ -33,44 +33,44 @@ type reading struct {
 	CPU         time.Duration
 }
 
-func (s *Server) read(ctx context.Context) (m reading, err error) {
-	err = s.Pool.QueryRow(ctx, `
+func (r *Rig) read(ctx context.Context) (m reading, err error) {
+	err = r.Pool.QueryRow(ctx, `
 SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint,
        sum(pg_stat_get_tuples_hot_updated(t))::bigint, sum(pg_stat_get_tuples_updated(t))::bigint
   FROM unnest(ARRAY['weir.deliveries'::regclass, to_regclass('weir_floor.items')]) t`).Scan(&m.wal, &m.hot, &m.update)
 	if err != nil {
 		return m, fmt.Errorf("read the server's statistics: %w", err)
 	}
-	if s.Backend != 0 {
-		m.CPU, err = process.FamilyCPU(s.Backend)
+	if r.Backend != 0 {
+		m.CPU, err = process.FamilyCPU(r.Backend)
 	}
 	return m, err
 }
 
 // Tab adds up the costs between on and off.
 type Tab struct {
-	Server *Server
-	since  reading
-	Sum    reading
-	items  int
-	relay  process.Cost
+	Rig   *Rig
+	since reading
+	Sum   reading
+	items int
+	relay process.Cost
 }
 
 func (t *Tab) On(ctx context.Context) (err error) {
-	t.since, err = t.Server.read(ctx)
+	t.since, err = t.Rig.read(ctx)
 	return err
 }
 
 // Work starts counting CPU time here, to leave out that of the producers.
 func (t *Tab) Work(ctx context.Context) error {
-	now, err := t.Server.read(ctx)
+	now, err := t.Rig.read(ctx)
 	t.since.CPU = now.CPU
 	return err
 }
 
 // Off adds the cost of n items. A backend reports its updates when it ends, so it has to end first.
 func (t *Tab) Off(ctx context.Context, n int) error {
-	now, err := t.Server.read(ctx)
+	now, err := t.Rig.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,20 +119,22 @@ type Distribution struct {
 	Max   float64 `json:"max_ms"`
 }
 
-// Histogram records latencies from a microsecond to ten minutes, with three digits.
+// Histogram records latencies from a microsecond to ten minutes, with three digits. The zero value is empty.
 type Histogram struct{ h *hdrhistogram.Histogram }
 
-func NewHistogram() Histogram {
-	return Histogram{hdrhistogram.New(1, (10 * time.Minute).Microseconds(), 3)}
-}
-
 // Add records d. Values out of range count as the nearest limit.
-func (h Histogram) Add(d time.Duration) {
+func (h *Histogram) Add(d time.Duration) {
+	if h.h == nil {
+		h.h = hdrhistogram.New(1, (10 * time.Minute).Microseconds(), 3)
+	}
 	us := min(max(d.Microseconds(), 1), h.h.HighestTrackableValue())
 	h.h.RecordValue(us) //nolint:errcheck // it is in the range
 }
 
-func (h Histogram) Summary() Distribution {
+func (h *Histogram) Summary() Distribution {
+	if h.h == nil {
+		return Distribution{}
+	}
 	at := func(q float64) float64 { return float64(h.h.ValueAtQuantile(q)) / 1000 }
 	return Distribution{
 		Count: h.h.TotalCount(),

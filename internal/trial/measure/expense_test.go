@@ -6,7 +6,7 @@ import (
 )
 
 func TestHistogram(t *testing.T) {
-	h := NewHistogram()
+	var h Histogram
 	for i := 1; i <= 1000; i++ {
 		h.Add(time.Duration(i) * time.Millisecond)
 	}

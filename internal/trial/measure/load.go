@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
@@ -57,8 +56,8 @@ const (
 	ReferenceLane = "reference"
 )
 
-// payload is an SQL expression for the payload of customer number n.
-const payload = `jsonb_build_object('customer', 'cus_' || lpad(((%s) %% 1000)::text, 3, '0'), 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)`
+// payload is an SQL expression for the payload of customer number g.
+const payload = `jsonb_build_object('customer', 'cus_' || lpad((g % 1000)::text, 3, '0'), 'meter', 'requests', 'value', '1', 'timestamp', extract(epoch FROM now())::bigint)`
 
 // transaction is how many items of a backlog are committed at once. The server keeps at most logical_decoding_work_mem
 // of a transaction in memory: readers of the log would get a much larger one from disk.
@@ -69,7 +68,7 @@ func (r *Rig) Enqueue(ctx context.Context, lane, name string, n int) error {
 	for first := 1; first <= n; first += transaction {
 		_, err := r.Pool.Exec(ctx, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, order_key, payload)
-SELECT 'bench', $2 || ':' || g, $1, 'test', '1', nullif($5, ''), `+fmt.Sprintf(payload, "g")+`
+SELECT 'bench', $2 || ':' || g, $1, 'test', '1', nullif($5, ''), `+payload+`
   FROM generate_series($3::int, $4::int) g`, lane, r.Prefix+name, first, min(first+transaction-1, n), r.OrderKey)
 		if err != nil {
 			return fmt.Errorf("enqueue %d items: %w", n, err)
@@ -80,48 +79,36 @@ SELECT 'bench', $2 || ':' || g, $1, 'test', '1', nullif($5, ''), `+fmt.Sprintf(p
 
 // Vacuum does now what autovacuum would do later, in the middle of a measurement.
 func (r *Rig) Vacuum(ctx context.Context) error {
-	for _, table := range []string{"weir.outbox", "weir.deliveries"} {
-		if _, err := r.Pool.Exec(ctx, "VACUUM (ANALYZE) "+table); err != nil {
-			return fmt.Errorf("vacuum %s: %w", table, err)
-		}
-	}
-	return nil
+	return r.Exec(ctx, "vacuum", `VACUUM (ANALYZE) weir.outbox, weir.deliveries`)
 }
 
 // addSettled inserts n accepted items. It disables the trigger that would stage them as pending; the rows are as the
 // trigger and an accept would have left them.
 func (r *Rig) addSettled(ctx context.Context, n int) error {
-	err := pgx.BeginFunc(ctx, r.Pool, func(tx pgx.Tx) error {
-		for _, sql := range []string{
-			`ALTER TABLE weir.outbox DISABLE TRIGGER stage`,
-			fmt.Sprintf(`
+	err := r.Exec(ctx, fmt.Sprintf("add %d settled items", n), fmt.Sprintf(`
+DO $$ BEGIN
+ALTER TABLE weir.outbox DISABLE TRIGGER stage;
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
-SELECT 'settled', 'settled:' || txid_current() || ':' || g, '%s', 'test', '1', `+payload+`
-  FROM generate_series(1, %d) g`, WeirLane, "g", n),
-			`
+SELECT 'settled', 'settled:' || txid_current() || ':' || g, '%s', 'test', '1', %s
+  FROM generate_series(1, %d) g;
 INSERT INTO weir.deliveries (id, exporter, state, from_state, lease_token, attempts, first_attempt_at, accepted_at)
 SELECT o.id, o.exporter, 'accepted', 'leased', 1, 1, o.inserted_at, o.inserted_at
   FROM weir.outbox o
  WHERE o.tenant_key = 'settled'
-   AND NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id)`,
-			`ALTER TABLE weir.outbox ENABLE TRIGGER stage`,
-		} {
-			if _, err := tx.Exec(ctx, sql); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+   AND NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id);
+ALTER TABLE weir.outbox ENABLE TRIGGER stage;
+END $$`, WeirLane, payload, n))
 	if err != nil {
-		return fmt.Errorf("add %d settled items: %w", n, err)
+		return err
 	}
 	return r.Vacuum(ctx)
 }
 
-// OpenItems returns how many items of a lane are not settled.
-func (r *Rig) OpenItems(ctx context.Context, lane string) (n int, err error) {
-	err = r.Pool.QueryRow(ctx, `SELECT count(*) FROM weir.deliveries WHERE open AND exporter = $1`, lane).Scan(&n)
-	return n, err
+// SettledSQL reports whether all items of the lane $1 are settled.
+const SettledSQL = `SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1)`
+
+func (r *Rig) settled(ctx context.Context) (bool, error) {
+	return fetch.Value[bool](ctx, r.Pool, "look for open items", SettledSQL, WeirLane)
 }
 
 // Arrival is how long one item took.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -20,24 +19,29 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/process"
-	"github.com/weir-relay/weir/internal/trial/proxy"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/migrations"
 )
 
-// Rig is what a measurement of weir bench runs on: a server and a folder.
+// Rig is what a measurement of weir bench runs on: a server and a folder. Close ends all that was started on it.
 type Rig struct {
-	*Server
+	script.Cleanup
 	Options Options
 	Dir     string
 	Prefix  string // begins the names of all items: the database may have those of earlier runs
 
-	OrderKey string   // of the items of backlogs; "" is none
-	lanes    []string // of the relays that it has launched
+	URL     string
+	Pool    *connect.Pool     // the bench's own connections
+	Cluster *postgres.Cluster // nil if the server isn't the bench's own
+	Backend int               // a backend's process id, 0 if the server is on another machine
 
-	network    *proxy.Proxy // between the relays and the server; nil without a distance
-	distantURL string       // leads through it
+	OrderKey   string   // of the items of backlogs; "" is none
+	lanes      []string // of the relays that it has launched
+	distantURL string   // leads the relays through a proxy; "" without a distance
 }
 
 // Options are common to all measurements.
@@ -56,7 +60,7 @@ type Options struct {
 	Settings map[string]string
 	// Log receives the relay's log.
 	Log io.Writer
-	// Progress, if set, is called at each step.
+	// Progress is called at each step.
 	Progress func(step string)
 
 	Env []string // more variables for the private cluster
@@ -65,135 +69,104 @@ type Options struct {
 // Common returns the Options that those of a measurement embed.
 func (o *Options) Common() *Options { return o }
 
+// Default adds settings of the private cluster, unless the options have them already.
+func (o *Options) Default(settings map[string]string) {
+	maps.Copy(settings, o.Settings)
+	o.Settings = settings
+}
+
 // SetUp opens the server and fills the tables.
 func SetUp(ctx context.Context, o Options) (_ *Rig, err error) {
-	if o.Progress == nil {
-		o.Progress = func(string) {}
-	}
 	o.Log = LockedWriter{Mu: new(sync.Mutex), To: o.Log} // a rig may run several relays
-	r := &Rig{Options: o, Prefix: strconv.FormatInt(time.Now().UnixMilli(), 36) + "/"}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, r.Close())
-		}
-	}()
-	if r.Dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+	r := &Rig{Options: o, URL: o.URL, Prefix: strconv.FormatInt(time.Now().UnixMilli(), 36) + "/"}
+	defer r.CloseIfFailed(&err)
+	if r.Dir, err = r.TempDir("weir-bench-"); err != nil {
 		return nil, err
 	}
 	r.Step("preparing Postgres")
-	if r.Server, err = open(ctx, o); err != nil {
+	if r.URL == "" {
+		if err := r.startCluster(ctx, o); err != nil {
+			return nil, err
+		}
+	}
+	if err := migrations.Up(ctx, r.URL); err != nil {
 		return nil, err
 	}
-	if o.Prefill > 0 {
-		r.Step("adding settled items")
-		return r, r.addSettled(ctx, o.Prefill)
+	if r.Pool, err = Open(ctx, r.URL, Producers+4); err != nil {
+		return nil, fmt.Errorf("database URL: %w", err)
 	}
-	return r, nil
+	r.DeferFunc(r.Pool.Close)
+	if err := r.check(ctx); err != nil || o.Prefill <= 0 {
+		return r, err
+	}
+	r.Step("adding settled items")
+	return r, r.addSettled(ctx, o.Prefill)
 }
 
 func (r *Rig) Step(what string) { r.Options.Progress(what) }
 
 func (r *Rig) Path(name string) string { return filepath.Join(r.Dir, name) }
 
-func (r *Rig) Close() error {
-	if r.network != nil {
-		r.network.Close()
-	}
-	var errs []error
-	if r.Server != nil {
-		errs = append(errs, r.Server.close())
-	}
-	return errors.Join(append(errs, os.RemoveAll(r.Dir))...)
-}
-
-// Server is the Postgres under test, with the bench's own connections to it.
-type Server struct {
-	URL     string
-	Pool    *connect.Pool
-	Cluster *postgres.Cluster // nil if the server isn't the bench's own
-	Backend int               // a backend's process id, 0 if the server is on another machine
-}
-
-// open starts a private cluster, or checks whether a given database may be used.
-func open(ctx context.Context, o Options) (_ *Server, err error) {
-	s := &Server{URL: o.URL}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, s.close())
-		}
-	}()
-	if s.URL == "" {
-		if err := s.private(ctx, o); err != nil {
-			return nil, err
-		}
-	}
-	if err := migrations.Up(ctx, s.URL); err != nil {
-		return nil, err
-	}
-	if s.Pool, err = connect.Open(ctx, s.URL, Producers+4, map[string]string{"application_name": ApplicationName}); err != nil {
-		return nil, fmt.Errorf("database URL: %w", err)
-	}
-	return s, s.check(ctx, o.Force)
-}
-
 // ApplicationName tells the bench's own connections from the relay's.
 const ApplicationName = "weir-bench"
 
-// private starts a cluster. It postpones Postgres' own checkpoints: after each one, the next write of every page is a
-// full image, which would count for whichever turn comes first.
-func (s *Server) private(ctx context.Context, o Options) (err error) {
-	settings := map[string]string{
-		"track_commit_timestamp": "on",
-		"max_wal_size":           "8GB",
-		"checkpoint_timeout":     "1h",
-	}
-	maps.Copy(settings, o.Settings)
-	s.Cluster, err = postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "512MB", Settings: settings, Env: o.Env})
+// Open returns a pool of the bench's own.
+func Open(ctx context.Context, url string, size int) (*connect.Pool, error) {
+	return connect.Open(ctx, url, size, map[string]string{"application_name": ApplicationName})
+}
+
+// startCluster postpones Postgres' own checkpoints: after each one, the next write of every page is a full image, which
+// would count for whichever turn comes first.
+func (r *Rig) startCluster(ctx context.Context, o Options) (err error) {
+	o.Default(map[string]string{"track_commit_timestamp": "on", "max_wal_size": "8GB", "checkpoint_timeout": "1h"})
+	r.Cluster, err = postgres.Start(ctx, postgres.Options{Dir: o.Dir, SharedBuffers: "512MB", Settings: o.Settings, Env: o.Env})
 	if err == nil {
-		s.URL = s.Cluster.URL("postgres")
+		r.Defer(r.Cluster.Stop)
+		r.URL = r.Cluster.URL("postgres")
 	}
 	return err
 }
 
 // check refuses a database that may be in use, or that doesn't keep commit times.
-func (s *Server) check(ctx context.Context, force bool) error {
+func (r *Rig) check(ctx context.Context) error {
 	var stamped, used bool
 	var pid int
-	err := s.Pool.QueryRow(ctx, `
+	err := r.Pool.QueryRow(ctx, `
 SELECT current_setting('track_commit_timestamp')::boolean, EXISTS (SELECT FROM weir.outbox), pg_backend_pid()`).Scan(&stamped, &used, &pid)
 	switch {
 	case err != nil:
 		return err
 	case !stamped:
 		return errors.New("the server doesn't keep commit times, which latency is measured from: set track_commit_timestamp = on and restart it, or leave out the database for a private cluster")
-	case used && !force:
+	case used && !r.Options.Force:
 		return errors.New("the database already has items, and a bench adds many: name an empty one, or use --force")
 	}
-	if _, err := process.FamilyCPU(pid); err == nil && s.local(pid) {
-		s.Backend = pid
+	program, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	if _, err := process.FamilyCPU(pid); err == nil && string(program) == "postgres\n" {
+		r.Backend = pid
 	}
 	return nil
-}
-
-// local reports whether pid is a Postgres process on this machine.
-func (s *Server) local(pid int) bool {
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	return err == nil && string(name) == "postgres\n"
 }
 
 // Connect makes a separate connection for something that is measured.
-func (s *Server) Connect(ctx context.Context, settings map[string]string) (*pgx.Conn, error) {
-	return connect.Direct(ctx, s.URL, settings, func(c *pgx.ConnConfig) { c.RuntimeParams["application_name"] = ApplicationName })
+func (r *Rig) Connect(ctx context.Context, settings map[string]string) (*pgx.Conn, error) {
+	return connect.Direct(ctx, r.URL, settings, func(c *pgx.ConnConfig) { c.RuntimeParams["application_name"] = ApplicationName })
 }
 
-func (s *Server) close() error {
-	if s.Pool != nil {
-		s.Pool.Close()
-	}
-	if s.Cluster != nil {
-		return s.Cluster.Stop()
-	}
-	return nil
+// Exec runs a statement. Its error begins with the step's name.
+func (r *Rig) Exec(ctx context.Context, step, sql string, args ...any) error {
+	_, err := r.Pool.Exec(ctx, sql, args...)
+	return fetch.Wrap(step, err)
+}
+
+// Weir returns how weir runs in the rig's folder, as the owner.
+func (r *Rig) Weir() process.Options {
+	return process.Options{Program: r.Options.Program, Config: r.Path("weir.yaml"), Home: r.Dir, Log: r.Options.Log}
+}
+
+// WriteSettings replaces the weir.yaml in the rig's folder.
+func (r *Rig) WriteSettings(text string) error {
+	return os.WriteFile(r.Path("weir.yaml"), []byte(text), 0o600)
 }
 
 // RelaySettings holds the settings of `weir run`.
@@ -236,7 +209,7 @@ func (r *Rig) Start(ctx context.Context, c RelaySettings) (*process.Relay, error
 		return relay, err
 	}
 	if err := relay.AwaitStreaming(ctx); err != nil {
-		return nil, fmt.Errorf("start the relay: %w", errors.Join(err, relay.Kill()))
+		return nil, fmt.Errorf("start the relay: %w", err)
 	}
 	return relay, nil
 }
@@ -246,40 +219,33 @@ func (r *Rig) Launch(ctx context.Context, c RelaySettings) (*process.Relay, erro
 	// Each turn has a lane of its own to the same sandbox, which a relay would take for a renamed one.
 	lane := cmp.Or(c.Name, WeirLane)
 	const forget = `DELETE FROM weir.lane_facts WHERE exporter = ANY ($1) AND exporter <> $2`
-	if _, err := r.Pool.Exec(ctx, forget, r.lanes, lane); err != nil {
-		return nil, fmt.Errorf("forget the lanes of earlier turns: %w", err)
+	if err := r.Exec(ctx, "forget the lanes of earlier turns", forget, r.lanes, lane); err != nil {
+		return nil, err
 	}
 	r.lanes = append(r.lanes, lane)
-	listen, err := process.FreeAddress()
-	if err != nil {
+	if err := r.WriteSettings(r.yaml(c)); err != nil {
 		return nil, err
 	}
-	config, err := r.writeSettings(c, listen)
-	if err != nil {
-		return nil, err
+	relay, err := process.StartListening(r.Weir())
+	if err == nil {
+		r.Defer(relay.Stop)
 	}
-	return process.Start(process.Options{
-		Program: r.Options.Program, Config: config, Home: r.Dir, Listen: listen, Log: r.Options.Log,
-	})
+	return relay, err
 }
 
-// writeSettings writes a relay's settings, and returns the file's path.
-func (r *Rig) writeSettings(c RelaySettings, listen string) (string, error) {
-	config := r.Path("weir.yaml")
+func (r *Rig) yaml(c RelaySettings) string {
 	text := fmt.Sprintf(`home: production
 database:
   url: %s
 replication:
   enabled: %t
   slot: %s
-http:
-  listen: %s
 reconcile:
   enabled: %t
 lanes:
   %s:
     %s
-`, cmp.Or(r.distantURL, r.URL), !c.NoSlot, Slot, listen, c.reconciles, cmp.Or(c.Name, WeirLane), strings.ReplaceAll(c.Lane, "\n", "\n    "))
+`, cmp.Or(r.distantURL, r.URL), !c.NoSlot, Slot, c.reconciles, cmp.Or(c.Name, WeirLane), strings.ReplaceAll(c.Lane, "\n", "\n    "))
 	if c.others != "" {
 		text += "  " + c.others + "\n"
 	}
@@ -289,16 +255,12 @@ lanes:
 	if c.subscriptions != "" {
 		text += "subscriptions: " + c.subscriptions + "\n"
 	}
-	return config, os.WriteFile(config, []byte(text), 0o600)
+	return text
 }
 
 // DropSlot removes the slot that a relay has left on the server.
 func (r *Rig) DropSlot(ctx context.Context) error {
-	_, err := r.Pool.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1`, Slot)
-	if err != nil {
-		return fmt.Errorf("drop slot %s: %w", Slot, err)
-	}
-	return nil
+	return r.Exec(ctx, "drop slot "+Slot, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1`, Slot)
 }
 
 // Provider is a Stripe sandbox on a loopback address.
@@ -310,7 +272,7 @@ type Provider struct {
 }
 
 // Serve starts a sandbox that takes latency for each response. It has the meter requests, and those named.
-func Serve(latency time.Duration, meters ...string) (*Provider, error) {
+func Serve(latency time.Duration, meters ...string) *Provider {
 	var config sandbox.Config
 	for _, name := range meters {
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: name})
@@ -322,17 +284,14 @@ func Serve(latency time.Duration, meters ...string) (*Provider, error) {
 }
 
 // serveWith starts a sandbox. It adds the bench's keys and the meter requests.
-func serveWith(config sandbox.Config) (*Provider, error) {
+func serveWith(config sandbox.Config) *Provider {
 	config.Keys = []sandbox.Key{{Secret: SecretKey}, {Secret: liveKey}}
 	config.Meters = append(config.Meters, sandbox.Meter{EventName: "requests"})
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, fmt.Errorf("serve the Stripe sandbox: %w", err)
-	}
+	socket := localhttp.Listen()
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &Provider{Sandbox: sandbox.New(config), Address: socket.Addr().String(), cancel: cancel}
 	p.served.Go(func() { p.Serve(ctx, socket) }) //nolint:errcheck // it ends with close
-	return p, nil
+	return p
 }
 
 func (p *Provider) Close() {

@@ -37,8 +37,6 @@ func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
 	if m.way, err = r.openWay(ctx, o); err != nil {
 		return nil, err
 	}
-	defer m.way.close()
-	defer func() { err = errors.Join(err, m.stopRelays()) }()
 	if err := m.startRelays(ctx); err != nil {
 		return nil, err
 	}
@@ -75,19 +73,17 @@ type soaking struct {
 
 func (m *soaking) settings() RelaySettings {
 	settings := m.way.settings()
-	if m.load.Production {
-		settings.reconciles = true
-	}
+	settings.reconciles = settings.reconciles || m.load.Production
 	return settings
 }
 
 func (m *soaking) startRelays(ctx context.Context) error {
 	settings := m.settings()
 	if settings.subscriptions != "" || m.load.Followed {
-		if _, err := m.writeSettings(settings, "off"); err != nil {
+		if err := m.WriteSettings(m.yaml(settings)); err != nil {
 			return err
 		}
-		if err := m.ConfirmSettings(ctx); err != nil {
+		if err := m.Weir().Migrate(ctx); err != nil {
 			return err
 		}
 	}
@@ -117,16 +113,9 @@ func awaitStatus(ctx context.Context, relay *process.Relay) error {
 	})
 }
 
-func (m *soaking) stopRelays() (err error) {
-	for _, relay := range slices.Backward(m.relays) { // so that none takes over the slot
-		err = errors.Join(err, relay.Stop())
-	}
-	return err
-}
-
 // measure runs the load, stops the relays, and notes in s what it has cost.
 func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
-	m.spent = Tab{Server: m.Server}
+	m.spent = Tab{Rig: m.Rig}
 	if err := m.spent.On(ctx); err != nil {
 		return err
 	}
@@ -153,8 +142,10 @@ func (m *soaking) measure(ctx context.Context, s *Soak) (err error) {
 			return err
 		}
 	}
-	if err := m.stopRelays(); err != nil {
-		return err
+	for _, relay := range slices.Backward(m.relays) { // so that none takes over the slot
+		if err := relay.Stop(); err != nil {
+			return err
+		}
 	}
 	if err := m.spent.Off(ctx, s.Items); err != nil {
 		return err
@@ -283,8 +274,7 @@ func (o SoakOptions) server() Options {
 	server := o.Options
 	if o.Production {
 		server.Dir = cmp.Or(o.Dir, "/var/tmp")
-		server.Settings = map[string]string{"checkpoint_timeout": "5min", "max_wal_size": "1GB"}
-		maps.Copy(server.Settings, o.Settings)
+		server.Default(map[string]string{"checkpoint_timeout": "5min", "max_wal_size": "1GB"})
 	}
 	return server
 }
@@ -352,17 +342,16 @@ const Patience = time.Minute
 
 // judge compares the committed events with what the destination has.
 func (m *soaking) judge(ctx context.Context, s *Soak) error {
-	arrived := NewHistogram()
-	byInterval := m.newIntervalLatencies()
+	var arrived Histogram
 	err := m.way.judge(ctx, s, func(event timedEvent) {
 		arrived.Add(event.took)
-		byInterval.add(event)
+		m.addToInterval(event)
 	})
 	if err != nil {
 		return err
 	}
 	s.Arrived = arrived.Summary()
-	s.Intervals = m.intervals(byInterval)
+	s.Intervals = m.intervals()
 	_, p99, most := s.latencyGoal()
 	s.Met = (p99 <= most || !s.hasLatencyGoal()) && s.Cores <= s.Goal.Cores && s.Err() == nil
 	return nil
@@ -412,11 +401,8 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	provider, err := Serve(0)
-	if err != nil {
-		return nil, err
-	}
-	defer provider.Close()
+	provider := Serve(0)
+	r.DeferFunc(provider.Close)
 	provider.Down(true)
 	lane := RelaySettings{Lane: StripeLane(provider.Address, 64)}
 	m := &Memory{Items: o.Items, Goal: MemoryGoal}
@@ -425,7 +411,6 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, live.Stop()) }()
 	cost, err := live.Cost()
 	if err != nil {
 		return nil, err
@@ -447,7 +432,6 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, restarted.Stop()) }()
 	if m.Restarted, err = r.hold(ctx, restarted, o.Watch); err != nil {
 		return nil, err
 	}

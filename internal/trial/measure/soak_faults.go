@@ -20,10 +20,7 @@ func (m *soaking) killRelay(ctx context.Context) error {
 	if err := wait.For(ctx, m.load.Duration/6); err != nil {
 		return err
 	}
-	place := max(0, slices.IndexFunc(m.relays, func(relay *process.Relay) bool {
-		status, err := relay.Status(ctx)
-		return err == nil && status.Stream.Mode == "streaming"
-	}))
+	place := max(0, slices.IndexFunc(m.relays, func(relay *process.Relay) bool { return relay.Streams(ctx) }))
 	if err := m.account(ctx, m.relays[place]); err != nil {
 		return err
 	}
@@ -39,11 +36,9 @@ func (m *soaking) killRelay(ctx context.Context) error {
 
 // awaitItemsInFlight waits for the moment at which a kill does most harm. If items are rare, it gives up soon.
 func (m *soaking) awaitItemsInFlight(ctx context.Context) error {
-	deadline := time.Now().Add(3 * time.Second)
-	return wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
-		leased, err := fetch.Value[bool](ctx, m.Pool, "look for items in flight",
+	return AwaitOrGiveUp(ctx, 3*time.Second, 10*time.Millisecond, func() (bool, error) {
+		return fetch.Value[bool](ctx, m.Pool, "look for items in flight",
 			`SELECT EXISTS (SELECT FROM weir.deliveries WHERE open AND exporter = $1 AND state = 'leased')`, WeirLane)
-		return leased || time.Now().After(deadline), err
 	})
 }
 

@@ -32,6 +32,8 @@ type soakReading struct {
 	wal    int64
 	size   int64
 	memory int64
+
+	latency Histogram // of the events that were committed until the next reading
 }
 
 // PagesReadSQL is how many pages all sessions have read in the database. A busy session reports them once a second.
@@ -105,29 +107,15 @@ func (m *soaking) keepSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// intervalLatencies has a histogram for the events that were committed between each reading and the next.
-type intervalLatencies struct {
-	readings   []soakReading
-	histograms []Histogram
-}
-
-func (m *soaking) newIntervalLatencies() intervalLatencies {
-	l := intervalLatencies{readings: m.readings}
-	for range m.readings[1:] {
-		l.histograms = append(l.histograms, NewHistogram())
-	}
-	return l
-}
-
-func (l intervalLatencies) add(event timedEvent) {
-	next := sort.Search(len(l.readings), func(i int) bool { return l.readings[i].at.After(event.at) })
-	if next > 0 && next < len(l.readings) {
-		l.histograms[next-1].Add(event.took)
+func (m *soaking) addToInterval(event timedEvent) {
+	next := sort.Search(len(m.readings), func(i int) bool { return m.readings[i].at.After(event.at) })
+	if next > 0 {
+		m.readings[next-1].latency.Add(event.took)
 	}
 }
 
 // intervals returns what has happened between the readings.
-func (m *soaking) intervals(latencies intervalLatencies) (all []SoakInterval) {
+func (m *soaking) intervals() (all []SoakInterval) {
 	began := m.readings[0].at
 	for i, to := range m.readings[1:] {
 		from := m.readings[i]
@@ -140,7 +128,7 @@ func (m *soaking) intervals(latencies intervalLatencies) (all []SoakInterval) {
 			Outage:   m.load.isDown(middle),
 			Kill:     !m.killedAt.Before(from.at) && m.killedAt.Before(to.at),
 			Rate:     events / length.Seconds(),
-			Latency:  latencies.histograms[i].Summary(),
+			Latency:  from.latency.Summary(),
 			Pages:    Ratio(float64(to.pages-from.pages), events),
 			WALBytes: Ratio(float64(to.wal-from.wal), events),
 			Size:     to.size,

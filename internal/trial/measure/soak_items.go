@@ -86,12 +86,8 @@ type soakItems struct {
 	audience audience
 }
 
-func (r *Rig) openOutbox(o SoakOptions) (soakWay, error) {
-	stripe, err := serveLiveStripe(o)
-	if err != nil {
-		return nil, err
-	}
-	return &soakItems{rig: r, options: o, stripe: stripe, audience: newAudience(o.Customers, o.Unequal)}, nil
+func (r *Rig) openOutbox(o SoakOptions) soakWay {
+	return &soakItems{rig: r, options: o, stripe: r.serveLiveStripe(o), audience: newAudience(o.Customers, o.Unequal)}
 }
 
 func (w *soakItems) settings() RelaySettings {
@@ -101,8 +97,6 @@ func (w *soakItems) settings() RelaySettings {
 		reconciles: true,
 	}
 }
-
-func (w *soakItems) close() { w.stripe.Close() }
 
 func (w *soakItems) commit(ctx context.Context, from, to int64, due time.Time) error {
 	var names []string
@@ -122,10 +116,7 @@ SELECT customer, $1::text || ':' || $3::bigint + place - 1, $2, 'live', '1',
 }
 
 func (w *soakItems) finish(ctx context.Context, _ int) error {
-	return AwaitOrGiveUp(ctx, func() (bool, error) {
-		open, err := w.rig.OpenItems(ctx, WeirLane)
-		return open == 0, err
-	})
+	return AwaitOrGiveUp(ctx, Patience, 50*time.Millisecond, func() (bool, error) { return w.rig.settled(ctx) })
 }
 
 func (w *soakItems) judge(ctx context.Context, s *Soak, timed func(timedEvent)) error {
@@ -153,7 +144,7 @@ func (s *Soak) countArrivals(arrivals []Arrival, timed func(timedEvent)) {
 	for number := range largeCustomers {
 		large[customerName(number)] = true
 	}
-	accepted, small := NewHistogram(), NewHistogram()
+	var accepted, small Histogram
 	var billed, streamed int
 	for _, a := range arrivals {
 		s.Outbox.Refused += a.requests - a.Billed

@@ -22,7 +22,6 @@ type usageProvider interface {
 	billed() ([]receivedUsage, error)
 	// Down makes it break each new request's connection, or ends that.
 	Down(down bool)
-	Close()
 }
 
 // receivedUsage is the quantity of one item, and when it had come so far.
@@ -32,11 +31,11 @@ type receivedUsage struct {
 	at       time.Time
 }
 
-func serveUsageProvider(o SoakOptions) (usageProvider, error) {
+func (r *Rig) serveUsageProvider(o SoakOptions) usageProvider {
 	if o.Provider == "metronome" {
-		return serveMetronome(o.Latency, o.Customers), nil
+		return r.serveMetronome(o.Latency, o.Customers)
 	}
-	return serveLiveStripe(o)
+	return r.serveLiveStripe(o)
 }
 
 // liveStripe is a sandbox with Stripe's limits, for outbox rows or as a usageProvider.
@@ -45,14 +44,15 @@ type liveStripe struct {
 	stream bool // the lane has stream: true
 }
 
-func serveLiveStripe(o SoakOptions) (liveStripe, error) {
-	p, err := serveWith(sandbox.Config{
+func (r *Rig) serveLiveStripe(o SoakOptions) liveStripe {
+	p := serveWith(sandbox.Config{
 		Limits:       sandbox.StripeLimits(),
 		Concurrency:  sandbox.ConcurrencyRateLimited,
 		ResponseTime: o.Latency,
 		Behaviour:    sandbox.Behaviour{SeparateRoutes: true},
 	})
-	return liveStripe{Provider: p, stream: o.Stream}, err
+	r.DeferFunc(p.Close)
+	return liveStripe{Provider: p, stream: o.Stream}
 }
 
 func (s liveStripe) lane() string {
@@ -85,13 +85,14 @@ type metronomeUsage struct {
 	down    atomic.Bool
 }
 
-func serveMetronome(latency time.Duration, customers int) *metronomeUsage {
+func (r *Rig) serveMetronome(latency time.Duration, customers int) *metronomeUsage {
 	config := metronome.Config{Metrics: []metronome.Metric{metronome.Summing("requests")}}
 	for i := range customers {
 		config.Aliases = append(config.Aliases, customerName(i))
 	}
 	m := &metronomeUsage{sandbox: metronome.New(config), latency: latency}
 	m.server = localhttp.Serve(http.HandlerFunc(m.respond))
+	r.DeferFunc(m.server.Close)
 	return m
 }
 
@@ -127,5 +128,3 @@ func (m *metronomeUsage) billed() ([]receivedUsage, error) {
 }
 
 func (m *metronomeUsage) Down(down bool) { m.down.Store(down) }
-
-func (m *metronomeUsage) Close() { m.server.Close() }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // SoakUsage is what only a soak of raw usage reports.
@@ -64,14 +63,8 @@ func (r *Rig) openUsage(ctx context.Context, o SoakOptions) (soakWay, error) {
 			return nil, fmt.Errorf("create the followed table: %w", err)
 		}
 	}
-	provider, err := serveUsageProvider(o)
-	if err != nil {
-		return nil, err
-	}
-	return &soakUsage{rig: r, options: o, provider: provider, began: time.Now()}, nil
+	return &soakUsage{rig: r, options: o, provider: r.serveUsageProvider(o), began: time.Now()}, nil
 }
-
-func (w *soakUsage) close() { w.provider.Close() }
 
 func (w *soakUsage) settings() RelaySettings {
 	usage := fmt.Sprintf("meters: {requests: {lane: %s, every: %v}}", WeirLane, w.options.Every)
@@ -111,14 +104,11 @@ const faultPatience = 5 * time.Minute
 // finish flushes nothing, so the last events wait as long as the others. It also waits for items that the provider
 // already has, since sending those again must bill nothing.
 func (w *soakUsage) finish(ctx context.Context, events int) error {
-	deadline := time.Now().Add(w.options.Every + Patience)
+	patience := w.options.Every + Patience
 	if w.options.hasFaults() {
-		deadline = deadline.Add(faultPatience)
+		patience += faultPatience
 	}
-	return wait.Until(ctx, 500*time.Millisecond, func() (bool, error) {
-		if time.Now().After(deadline) { // judge reports what is missing
-			return true, nil
-		}
+	return AwaitOrGiveUp(ctx, patience, 500*time.Millisecond, func() (bool, error) {
 		billed, err := w.provider.billed()
 		if err != nil {
 			return false, err
@@ -127,8 +117,8 @@ func (w *soakUsage) finish(ctx context.Context, events int) error {
 		for _, usage := range billed {
 			sum += usage.quantity
 		}
-		open, err := w.rig.OpenItems(ctx, WeirLane)
-		return sum >= int64(events) && open == 0, err
+		settled, err := w.rig.settled(ctx)
+		return sum >= int64(events) && settled, err
 	})
 }
 
@@ -159,7 +149,7 @@ func (w *soakUsage) judge(ctx context.Context, s *Soak, timed func(timedEvent)) 
 		s.Twice += int(max(0, excess))
 	}
 	timeUsage(w.commits, w.options.Customers, billed, timed)
-	untilAccepted := NewHistogram()
+	var untilAccepted Histogram
 	timeUsage(w.commits, w.options.Customers, accepted, func(event timedEvent) { untilAccepted.Add(event.took) })
 	s.Accepted = untilAccepted.Summary()
 	return nil

@@ -22,7 +22,6 @@ type soakWay interface {
 	finish(ctx context.Context, events int) error
 	// judge notes in s what was lost or repeated, and calls timed for each event that has arrived.
 	judge(ctx context.Context, s *Soak, timed func(timedEvent)) error
-	close()
 }
 
 // timedEvent is when an event was committed, and how long it took from then.
@@ -46,20 +45,16 @@ func (r *Rig) openWay(ctx context.Context, o SoakOptions) (soakWay, error) {
 	if o.Way == "usage" {
 		return r.openUsage(ctx, o)
 	}
-	return r.openOutbox(o)
+	return r.openOutbox(o), nil
 }
 
-// AwaitOrGiveUp waits for a condition. After patience, what is missing is reported as lost.
-func AwaitOrGiveUp(ctx context.Context, done func() (bool, error)) error {
-	for deadline := time.Now().Add(Patience); time.Now().Before(deadline); {
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-		if err := wait.For(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
-	}
-	return nil
+// AwaitOrGiveUp polls a condition. After patience it returns no error: what is missing is reported as lost.
+func AwaitOrGiveUp(ctx context.Context, patience, interval time.Duration, done func() (bool, error)) error {
+	deadline := time.Now().Add(patience)
+	return wait.Until(ctx, interval, func() (bool, error) {
+		yes, err := done()
+		return yes || time.Now().After(deadline), err
+	})
 }
 
 // soakMessages is the way from weir.outbox or from a plain table to a webhook.
@@ -90,10 +85,9 @@ func (r *Rig) openMessages(ctx context.Context, o SoakOptions) (soakWay, error) 
 	}
 	w := &soakMessages{rig: r, options: o, received: map[int64]timedEvent{}}
 	w.receiver = localhttp.Serve(http.HandlerFunc(w.receive))
+	r.DeferFunc(w.receiver.Close)
 	return w, nil
 }
-
-func (w *soakMessages) close() { w.receiver.Close() }
 
 func (w *soakMessages) settings() RelaySettings {
 	c := RelaySettings{Lane: fmt.Sprintf("type: webhook\norder: %s\nwebhook: {url: %q, networks: [127.0.0.0/8]}", w.options.Order, w.receiver.URL)}
@@ -137,7 +131,7 @@ func (w *soakMessages) receive(response http.ResponseWriter, request *http.Reque
 }
 
 func (w *soakMessages) finish(ctx context.Context, events int) error {
-	return AwaitOrGiveUp(ctx, func() (bool, error) {
+	return AwaitOrGiveUp(ctx, Patience, 50*time.Millisecond, func() (bool, error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		return len(w.received) >= events, nil

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/engine/retention"
@@ -70,9 +71,7 @@ func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 	if o.Items < 1000 {
 		return nil, fmt.Errorf("a year of %d items is too little: take 1,000 or more", o.Items)
 	}
-	settings := map[string]string{"fsync": "off", "full_page_writes": "off", "autovacuum": "off", "max_wal_size": "1GB"}
-	maps.Copy(settings, o.Settings)
-	o.Settings = settings
+	o.Default(map[string]string{"fsync": "off", "full_page_writes": "off", "autovacuum": "off", "max_wal_size": "1GB"})
 	y := &Years{Unconfirmed: o.Unconfirmed, Goal: 1.5}
 	var errs [2]error
 	var both sync.WaitGroup
@@ -83,9 +82,7 @@ func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 		own.Progress = func(step string) {
 			output.Lock()
 			defer output.Unlock()
-			if o.Progress != nil {
-				o.Progress(fmt.Sprintf("%d items: %s", years*o.Items, step))
-			}
+			o.Progress(fmt.Sprintf("%d items: %s", years*o.Items, step))
 		}
 		both.Go(func() { y.Sizes[i], errs[i] = measureHistory(ctx, years, own) })
 	}
@@ -103,11 +100,8 @@ func measureHistory(ctx context.Context, years int, o YearsOptions) (h History, 
 		return h, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	stripe, err := Serve(0, "jobs")
-	if err != nil {
-		return h, err
-	}
-	defer stripe.Close()
+	stripe := Serve(0, "jobs")
+	r.DeferFunc(stripe.Close)
 	keep, lane := "100000h", "stripe"
 	if o.Unconfirmed {
 		keep, lane = "1600h", "broker"
@@ -208,27 +202,20 @@ func (r *Rig) fire(ctx context.Context, c RelaySettings, t timers) (map[string]i
 	if err != nil {
 		return nil, err
 	}
-	err = wait.For(ctx, t.lasts)
-	if err == nil {
-		worked := time.Now()
-		err = wait.Until(ctx, 20*time.Millisecond, func() (done bool, err error) {
-			if err := relay.Ended(); err != nil {
-				return false, err
-			}
-			var works bool
-			if err := r.Pool.QueryRow(ctx, worksSQL, ApplicationName, worked).Scan(&works); err != nil {
-				return false, err
-			}
-			if works {
-				worked = time.Now()
-			}
-			if time.Since(worked) < quietFor {
-				return false, nil
-			}
-			err = r.Pool.QueryRow(ctx, `SELECT (`+restedSQL+`) AND `+t.done, began).Scan(&done)
-			return done, err
-		})
+	if err := wait.For(ctx, t.lasts); err != nil {
+		return nil, err
 	}
+	worked := time.Now()
+	err = relay.Await(ctx, func() (bool, error) {
+		works, err := fetch.Value[bool](ctx, r.Pool, "look for the relay's statements", worksSQL, ApplicationName, worked)
+		if works {
+			worked = time.Now()
+		}
+		if err != nil || time.Since(worked) < quietFor {
+			return false, err
+		}
+		return fetch.Value[bool](ctx, r.Pool, "read the timers", `SELECT (`+restedSQL+`) AND `+t.done, began)
+	})
 	if err := errors.Join(err, relay.Stop()); err != nil {
 		return nil, err
 	}
