@@ -147,7 +147,8 @@ var bans = []ban{
 			"./internal/lab/torture/judge ./internal/lab/torture/stage " +
 			"./internal/lab/torture/invoices ./internal/lab/torture/shards ./internal/lab/torture/year",
 		imports: "./... !./exporter/*/sandbox/... !./internal/providers/*/sandbox/... !./internal/lab/... !./internal/base/wait " +
-			"!./internal/trial/postgres !./internal/trial/process !./internal/trial/proxy !./internal/trial/localhttp",
+			"!./internal/trial/postgres !./internal/trial/process !./internal/trial/proxy !./internal/trial/localhttp " +
+			"!./internal/trial/script",
 		why: "a sandbox or a model that shared code with weir would share its mistakes",
 	},
 	{

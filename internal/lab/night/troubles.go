@@ -3,12 +3,10 @@ package night
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 const tokens = `{"meter": "tokens"}`
@@ -85,12 +83,9 @@ func (n *Night) troubles() {
 // report sends usage to Stripe as somebody else than weir.
 func (n *Night) report(customer string, value int) {
 	n.t.Helper()
-	form := fmt.Sprintf("event_name=tokens&identifier=by_hand&timestamp=%d&payload[stripe_customer_id]=%s&payload[value]=%d", n.Hour.Unix(), customer, value)
-	request, response := httptest.NewRequest(http.MethodPost, "/v1/billing/meter_events", strings.NewReader(form)), httptest.NewRecorder()
-	request.Header.Set("Authorization", "Bearer "+key)
-	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if n.Sandbox.Handler().ServeHTTP(response, request); response.Code != http.StatusOK {
-		n.t.Fatalf("report usage: %d %s", response.Code, response.Body)
+	stripe := localhttp.Stripe{Handler: n.Sandbox.Handler(), Key: key}
+	if err := stripe.Report("by_hand", "tokens", customer, value, n.Hour); err != nil {
+		n.t.Fatal(err)
 	}
 }
 

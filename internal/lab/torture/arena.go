@@ -3,25 +3,23 @@ package torture
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net/url"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/migrations"
 )
 
 // Arena is the Postgres server on which seeds run one after the other, each in its own database.
 type Arena struct {
-	options  Options
-	pages    pages
-	calendar calendar
-	setUp    postgres.Options    // of each server
-	cluster  *postgres.Cluster   // the primary
-	all      []*postgres.Cluster // also its copies and successors
+	script.Cleanup // stops the servers, also the primary's copies and successors
+	options        Options
+	pages          pages
+	calendar       calendar
+	setUp          postgres.Options  // of each server
+	cluster        *postgres.Cluster // the primary
 }
 
 // Open starts the server.
@@ -43,13 +41,15 @@ func openIn(ctx context.Context, o Options, dir string, days int) (_ *Arena, err
 	if a.pages, err = readPages(o.Sources); err != nil {
 		return nil, err
 	}
-	if a.setUp.Env, err = a.calendar.begin(days); err == nil {
-		a.cluster, err = a.start(ctx)
+	defer a.CloseIfFailed(&err)
+	if days > 0 {
+		a.calendar.behind.Store(int64(days) * int64(day))
+		if a.calendar.clock, a.setUp.Env, err = stage.NewClock(&a.Cleanup, a.calendar.now()); err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
-		return nil, errors.Join(err, a.Close())
-	}
-	return a, nil
+	a.cluster, err = a.start(ctx)
+	return a, err
 }
 
 // start starts a new server with the roles.
@@ -58,44 +58,22 @@ func (a *Arena) start(ctx context.Context) (*postgres.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, run(ctx, c.URL("postgres"), a.pages.roles)
+	return c, stage.Execute(ctx, c.URL("postgres"), a.pages.roles)
 }
 
 // keep remembers a server that has started, for Close.
 func (a *Arena) keep(c *postgres.Cluster, err error) (*postgres.Cluster, error) {
 	if err == nil {
-		a.all = append(a.all, c)
+		a.Defer(c.Stop)
 	}
 	return c, err
-}
-
-// Close stops the servers and removes their files.
-func (a *Arena) Close() (err error) {
-	for _, c := range a.all {
-		err = errors.Join(err, c.Stop())
-	}
-	return errors.Join(err, a.calendar.end())
 }
 
 func address(c *postgres.Cluster) string { return fmt.Sprintf("127.0.0.1:%d", c.Port()) }
 
 // admin runs statements in the maintenance database.
 func (a *Arena) admin(ctx context.Context, statements ...string) error {
-	return run(ctx, a.cluster.URL("postgres"), statements...)
-}
-
-func run(ctx context.Context, url string, statements ...string) error {
-	conn, err := pgx.Connect(ctx, url)
-	if err != nil {
-		return err
-	}
-	defer conn.Close(ctx)
-	for _, sql := range statements {
-		if _, err := conn.Exec(ctx, sql); err != nil {
-			return fmt.Errorf("%s: %w", sql, err)
-		}
-	}
-	return nil
+	return stage.Execute(ctx, a.cluster.URL("postgres"), statements...)
 }
 
 // Options are the options of Run.
@@ -153,14 +131,7 @@ func (a *Arena) database(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	return run(ctx, owner, append(statements, a.options.Schema...)...)
+	return stage.Execute(ctx, owner, append(statements, a.options.Schema...)...)
 }
 
-func (a *Arena) url(role, database string) string {
-	u, err := url.Parse(a.cluster.URL(database))
-	if err != nil {
-		panic(err) // the cluster made it
-	}
-	u.User = url.UserPassword(role, rolePassword)
-	return u.String()
-}
+func (a *Arena) url(role, database string) string { return stage.As(role, a.cluster.URL(database)) }

@@ -7,10 +7,10 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -131,21 +131,18 @@ lanes:
 }
 
 // playBadDay plays the fault, waits for the items, and judges how long they have waited.
-func (w *world) playBadDay(ctx context.Context) {
+func (w *world) playBadDay(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w.journal.note("a bad day: %+v, %d relays, order %s, pooler %q", *w.plan.BadDay, w.plan.Relays, w.plan.Order, w.plan.Pooler)
 	if err := w.atWork(ctx, w.relays...); err != nil {
-		w.fail("before the fault: %w", err)
-		return
+		return fmt.Errorf("before the fault: %w", err)
 	}
 	if err := w.delivers(ctx, w.aimAt("cus_first", 1, 1)); err != nil {
-		w.fail("before the fault: %w", err)
-		return
+		return fmt.Errorf("before the fault: %w", err)
 	}
 	if w.plan.BadDay.Kind == switchover {
-		w.playSwitchover(ctx)
-		return
+		return w.playSwitchover(ctx)
 	}
 
 	stopGauges := w.watchGauges(ctx)
@@ -157,30 +154,30 @@ func (w *world) playBadDay(ctx context.Context) {
 		err = wait.For(ctx, 2*time.Second) // for some items that come afterwards
 	}
 	if err := errors.Join(err, stopTraffic()); err != nil {
-		w.fail("harness: %s: %w", w.plan.BadDay.Kind, err)
-		return
+		return fmt.Errorf("harness: %s: %w", w.plan.BadDay.Kind, err)
 	}
-
 	w.awaitBacklog(ctx, harm)
 	w.gauges.awaitLag(ctx)
 	stopGauges()
-	if !w.readHistory(ctx) {
-		return
+
+	rows, err := w.finalRows(ctx)
+	if err != nil {
+		return err
 	}
-	w.checkWaits(ctx, harm)
+	w.checkWaits(rows, harm)
 	w.checkLogs()
 	if w.failed() {
-		return
+		return nil
 	}
-	w.checkGauges(ctx)
+	w.checkGauges(rows)
 	if err := w.atWork(ctx); err != nil { // the stream comes back later than the items
-		w.fail("after the fault: %w", err)
-		return
+		return fmt.Errorf("after the fault: %w", err)
 	}
 	if harm.needsNobody {
 		w.checkNobodyIsNeeded(ctx)
 	}
 	w.checkStop(ctx)
+	return nil
 }
 
 // regulars is the number of customers in the traffic of a bad day.
@@ -196,22 +193,12 @@ func (w *world) traffic(ctx context.Context) (stop func() error) {
 	if day.Quiet {
 		first, pause = time.Second, 5*time.Second
 	}
-	pauses, end := context.WithCancel(ctx) // a cancelled commit would have an unknown outcome
-	var producer sync.WaitGroup
-	var err error
-	producer.Go(func() {
-		_ = wait.For(pauses, first)
-		for n := 0; err == nil && pauses.Err() == nil; n++ {
-			it := w.itemOf(fmt.Sprint("cus_regular_", n%regulars))
-			err = w.commitTimed(ctx, &Transaction{Items: []Item{it}, ViaTable: day.Kind == tableStalls})
-			_ = wait.For(pauses, pause)
-		}
+	n := -1
+	return script.Repeat(ctx, first, pause, func() error {
+		n++
+		it := w.itemOf(fmt.Sprint("cus_regular_", n%regulars))
+		return w.commitTimed(ctx, &Transaction{Items: []Item{it}, ViaTable: day.Kind == tableStalls})
 	})
-	return func() error {
-		end()
-		producer.Wait()
-		return err
-	}
 }
 
 // itemOf returns a new item of a customer. In a busy lane each customer has a line.

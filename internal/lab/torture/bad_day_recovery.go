@@ -69,16 +69,11 @@ func forbid(w http.ResponseWriter) {
 // checkNobodyIsNeeded fails if weir doctor goes on failing, although all items have arrived.
 func (w *world) checkNobodyIsNeeded(ctx context.Context) {
 	err := within(ctx, trialPatience, func() error {
-		var findings []struct{ Level, What string }
-		if err := w.weir(ctx, &findings, "doctor"); err != nil {
-			return err
+		failures, err := w.doctorsFailures(ctx)
+		if len(failures) > 0 {
+			return fmt.Errorf("weir doctor fails: %s", failures[0].What)
 		}
-		for _, f := range findings {
-			if f.Level == "fail" {
-				return fmt.Errorf("weir doctor fails: %s", f.What)
-			}
-		}
-		return nil
+		return err
 	})
 	if err != nil {
 		w.fail("a person is still needed: %w", err)

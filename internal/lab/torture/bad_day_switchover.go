@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/rows/lostcommits"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -57,11 +59,11 @@ func (a *Arena) runBadDay(ctx context.Context, p *Plan) error {
 }
 
 // playSwitchover demands that all items arrive, that one warning says all there is to do, and that it ends by itself.
-func (w *world) playSwitchover(ctx context.Context) {
+func (w *world) playSwitchover(ctx context.Context) error {
 	w.history = nil // its slot stays with the former primary
 	former := w.arena.cluster
 	var warning finding
-	err := inTurn(
+	err := script.InTurn(
 		func() error { return w.switchOverInTraffic(ctx) },
 		func() error { return w.allArrive(ctx) },
 		func() (err error) {
@@ -72,12 +74,12 @@ func (w *world) playSwitchover(ctx context.Context) {
 		func() error { return w.outliveWarning(ctx) },
 	)
 	if err != nil {
-		w.fail("switchover: %w", err)
-		return
+		return fmt.Errorf("switchover: %w", err)
 	}
 	w.checkNobodyIsNeeded(ctx)
 	w.checkLogs()
 	w.checkStop(ctx)
+	return nil
 }
 
 // switchOverInTraffic switches while a call is in flight. Producers commit until then, and again afterwards.
@@ -106,7 +108,7 @@ func (w *world) switchOverInTraffic(ctx context.Context) error {
 	}
 	release()
 	if w.plan.losesARelay() {
-		if err := inTurn(w.relays[0].kill, w.relays[0].start); err != nil {
+		if err := script.InTurn(w.relays[0].kill, w.relays[0].start); err != nil {
 			return err
 		}
 	}
@@ -119,7 +121,7 @@ func (w *world) switchOverInTraffic(ctx context.Context) error {
 		r.pool.Lead(address(standby))
 		r.stream.Lead(address(standby))
 	}
-	return inTurn(func() error { return w.connect(ctx) }, w.newOperator, someTraffic)
+	return script.InTurn(func() error { return w.connect(ctx) }, w.newOperator, someTraffic)
 }
 
 func (w *world) synchronousStandby(ctx context.Context) (*postgres.Cluster, error) {
@@ -143,14 +145,9 @@ func (w *world) allArrive(ctx context.Context) error {
 	if w.plan.losesARelay() {
 		limit += awaitsDeadRelay
 	}
-	for {
-		late := w.stopwatch.since(began) > limit
-		err := w.missingItem(ctx)
-		if err == nil || late || wait.For(ctx, 2*tick) != nil {
-			w.journal.note("time: waited %v for %d items, of %v", w.stopwatch.since(began), w.truth.size(), limit)
-			return err
-		}
-	}
+	err := script.Insist(ctx, 2*tick, w.stopwatch.past(began, limit), func() error { return w.missingItem(ctx) })
+	w.journal.note("time: waited %v for %d items, of %v", w.stopwatch.since(began), w.truth.size(), limit)
+	return err
 }
 
 // missingItem returns an error about an item that hasn't arrived, or nil if all have.
@@ -230,7 +227,7 @@ func (w *world) dropLeftoverSlot(ctx context.Context, former *postgres.Cluster, 
 	if err != nil {
 		return err
 	}
-	if err := run(ctx, standby.URL(w.database), statement); err != nil {
+	if err := stage.Execute(ctx, standby.URL(w.database), statement); err != nil {
 		return err
 	}
 	gone := `SELECT count(*) = 0 FROM pg_replication_slots WHERE slot_name = '` + w.slot() + `'`
@@ -250,7 +247,7 @@ func (w *world) outliveWarning(ctx context.Context) error {
 	if w.plan.losesARelay() {
 		kept = onlyInDoubt
 	}
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.arena.calendar.leap((warningDays - 1) * day) },
 		func() error { return w.holds(ctx, w.arena.cluster, kept) },
 		func() error {

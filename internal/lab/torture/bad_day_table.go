@@ -2,7 +2,6 @@ package torture
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -42,11 +41,6 @@ func (w *world) stallTable(ctx context.Context) (harm, error) {
 		}
 	}
 	w.journal.note("the trigger is repaired")
-	err := within(ctx, 2*time.Minute, func() error {
-		if left := w.eventsLeft(ctx); left != "" {
-			return errors.New(left)
-		}
-		return nil
-	})
+	err := within(ctx, 2*time.Minute, func() error { return w.eventsLeft(ctx) })
 	return harm{ended: time.Now(), recovery: afterRelayFault}, err
 }

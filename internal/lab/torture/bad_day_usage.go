@@ -7,10 +7,12 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -48,154 +50,122 @@ func (p *Plan) usageYAML() string {
 type usageCommits map[string][]commitTime
 
 // playUsageDay plays the faults, waits for the usage, and judges the lag that the relays have reported.
-func (w *world) playUsageDay(ctx context.Context) {
+func (w *world) playUsageDay(ctx context.Context) error {
 	w.journal.note("a bad day: %s, every %v, %d relays, order %s", usageGathers, w.plan.Every, w.plan.Relays, w.plan.Order)
 	if err := w.atWork(ctx, w.relays...); err != nil {
-		w.fail("before the faults: %w", err)
-		return
+		return fmt.Errorf("before the faults: %w", err)
 	}
 	stopGauges := w.watchGauges(ctx)
 	defer stopGauges()
-	stopTraffic := w.usageTraffic(ctx)
-	faultErr := w.delayUsage(ctx)
-	commits, trafficErr := stopTraffic()
-	if err := errors.Join(faultErr, trafficErr); err != nil {
-		w.fail("%s: %w", usageGathers, err)
-		return
+	commits := usageCommits{}
+	stopTraffic := w.usageTraffic(ctx, commits)
+	if err := errors.Join(w.delayUsage(ctx), stopTraffic()); err != nil {
+		return fmt.Errorf("%s: %w", usageGathers, err)
 	}
 	w.journal.note("the faults are over")
-
 	if err := w.awaitUsage(ctx, afterFailedCalls+w.plan.Every+promptly); err != nil {
-		w.fail("after the faults: %w", err)
-		return
+		return fmt.Errorf("after the faults: %w", err)
 	}
 	stopGauges()
-	if !w.readHistory(ctx) {
-		return
-	}
-	journeys, err := w.usageJourneys(ctx, commits)
+
+	items, err := w.finalRows(ctx)
 	if err != nil {
-		w.fail("usage: %w", err)
-		return
+		return err
+	}
+	journeys, err := w.usageJourneys(items, commits)
+	if err != nil {
+		return fmt.Errorf("usage: %w", err)
 	}
 	w.checkLag(journeys)
 	w.checkLogs()
 	w.checkStop(ctx)
+	return nil
 }
 
-// usageTraffic commits ten rows a second until stop is called.
-func (w *world) usageTraffic(ctx context.Context) (stop func() (usageCommits, error)) {
+// usageTraffic commits ten rows a second, and adds them to commits, until stop is called.
+func (w *world) usageTraffic(ctx context.Context, commits usageCommits) (stop func() error) {
 	const insertSQL = `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ($1, $2, 1)`
-	pauses, end := context.WithCancel(ctx) // a cancelled commit would have an unknown outcome
-	commits := usageCommits{}
-	var producer sync.WaitGroup
-	var err error
-	producer.Go(func() {
-		for n := 0; err == nil && wait.For(pauses, 100*time.Millisecond) == nil; n++ {
-			customer := fmt.Sprint("cus_regular_", n%regulars)
-			began := time.Now()
-			_, err = w.app.Load().Exec(ctx, insertSQL, customer, meters[0])
-			commits[customer] = append(commits[customer], commitTime{began: began, ended: time.Now()})
-		}
+	n := -1
+	return script.Repeat(ctx, 100*time.Millisecond, 100*time.Millisecond, func() error {
+		n++
+		customer := fmt.Sprint("cus_regular_", n%regulars)
+		began := time.Now()
+		_, err := w.app.Load().Exec(ctx, insertSQL, customer, meters[0])
+		commits[customer] = append(commits[customer], commitTime{began: began, ended: time.Now()})
+		return err
 	})
-	return func() (usageCommits, error) {
-		end()
-		producer.Wait()
-		return commits, err
-	}
 }
 
 // delayUsage lets the oldest usage wait as it should, then as rows, then in windows, and then in items that are younger than it.
 func (w *world) delayUsage(ctx context.Context) error {
 	// A lag that is left out shows once it exceeds the age that a report may have.
 	noticeable := lagAge + w.plan.Every + 4*time.Second
-	if err := w.letPass(ctx, "all is well", lagAge); err != nil {
-		return err
+	receiver := w.provider.receiver
+	defer receiver.behave(nil)
+	fails := func() error {
+		receiver.behave(func(r request) { r.refuse(http.StatusServiceUnavailable, "") })
+		return nil
 	}
-	err := w.withoutCounting(ctx, func() error { return w.letPass(ctx, "nothing is counted", noticeable) })
-	if err != nil {
-		return err
+	recovers := func() error {
+		receiver.behave(nil)
+		return w.awaitItems(ctx, afterFailedCalls)
 	}
-	if err := w.letPass(ctx, "usage is counted again", w.plan.Every+promptly); err != nil {
-		return err
-	}
-
-	down := func(r request) { r.refuse(http.StatusServiceUnavailable, "") }
-	recovers := w.provider.receiver.behave(down)
-	defer recovers()
-	if err := w.letPass(ctx, "the provider is down", noticeable); err != nil {
-		return err
-	}
-	if err := w.checkOneItemEach(ctx); err != nil {
-		return err
-	}
-	err = w.withoutCounting(ctx, func() error {
-		recovers()
-		if err := w.awaitItems(ctx, afterFailedCalls); err != nil {
-			return err
-		}
-		w.provider.receiver.behave(down)
-		return w.letPass(ctx, "no item is open, and what has gathered stays in its windows", lagAge)
-	})
-	if err != nil {
-		return err
-	}
-	if err := w.letPass(ctx, "what has gathered is in items, and the provider is down again", lagAge); err != nil {
-		return err
-	}
-	return w.checkOneItemEach(ctx)
+	oneItemEach := func() error { return w.checkOneItemEach(ctx) }
+	return script.InTurn(
+		w.letPass(ctx, "all is well", lagAge),
+		w.withoutCounting(ctx, w.letPass(ctx, "nothing is counted", noticeable)),
+		w.letPass(ctx, "usage is counted again", w.plan.Every+promptly),
+		fails,
+		w.letPass(ctx, "the provider is down", noticeable),
+		oneItemEach,
+		w.withoutCounting(ctx, recovers, fails,
+			w.letPass(ctx, "no item is open, and what has gathered stays in its windows", lagAge)),
+		w.letPass(ctx, "what has gathered is in items, and the provider is down again", lagAge),
+		oneItemEach,
+	)
 }
 
-// letPass notes what is the case, and waits by the stopwatch.
-func (w *world) letPass(ctx context.Context, what string, d time.Duration) error {
-	w.journal.note("%s", what)
-	began := time.Now()
-	return wait.Until(ctx, tick, func() (bool, error) { return w.stopwatch.since(began) >= d, nil })
+// letPass returns a step that notes what is the case, and waits by the stopwatch.
+func (w *world) letPass(ctx context.Context, what string, d time.Duration) func() error {
+	return func() error {
+		w.journal.note("%s", what)
+		began := time.Now()
+		return wait.Until(ctx, tick, func() (bool, error) { return w.stopwatch.since(began) >= d, nil })
+	}
 }
 
-// withoutCounting runs f while the cursor is locked, as by a relay that is frozen in its pass.
-func (w *world) withoutCounting(ctx context.Context, f func() error) error {
-	tx, err := w.db().Begin(ctx)
-	if err != nil {
-		return err
+// withoutCounting returns a step that runs others while the cursor is locked, as by a relay that is frozen in its pass.
+func (w *world) withoutCounting(ctx context.Context, steps ...func() error) func() error {
+	return func() error {
+		return pgx.BeginFunc(ctx, w.db(), func(tx pgx.Tx) error {
+			if _, err := tx.Exec(ctx, `SELECT FROM weir.cursors FOR UPDATE`); err != nil {
+				return err
+			}
+			return script.InTurn(steps...)
+		})
 	}
-	defer tx.Rollback(ctx) //nolint:errcheck // if the lock stayed, the usage wouldn't arrive
-	if _, err := tx.Exec(ctx, `SELECT FROM weir.cursors FOR UPDATE`); err != nil {
-		return err
-	}
-	return f()
 }
 
 // awaitItems waits until no item is open.
 func (w *world) awaitItems(ctx context.Context, most time.Duration) error {
-	return w.awaitNone(ctx, most, func() string {
-		var open int
-		err := w.db().QueryRow(ctx, `SELECT count(*) FROM weir.deliveries WHERE open`).Scan(&open)
-		if err != nil || open > 0 {
-			return fmt.Sprintf("%d items are open (%v)", open, err)
-		}
-		return ""
+	return w.awaitNone(ctx, most, func() error {
+		return w.none(ctx, "items are open", `SELECT count(*) FROM weir.deliveries WHERE open`)
 	})
 }
 
 // awaitUsage waits until all usage is in items, and no item is open.
 func (w *world) awaitUsage(ctx context.Context, most time.Duration) error {
 	began := time.Now()
-	if err := w.awaitNone(ctx, most, func() string { return w.usageLeft(ctx) }); err != nil {
+	if err := w.awaitNone(ctx, most, func() error { return w.usageLeft(ctx) }); err != nil {
 		return err
 	}
 	return w.awaitItems(ctx, most-w.stopwatch.since(began))
 }
 
-// awaitNone waits until left returns "". If that takes too long by the stopwatch, its text is the error.
-func (w *world) awaitNone(ctx context.Context, most time.Duration, left func() string) error {
-	began := time.Now()
-	return wait.Until(ctx, tick, func() (bool, error) {
-		isLate := w.stopwatch.since(began) > most
-		what := left()
-		if what != "" && isLate {
-			return false, fmt.Errorf("after %v, %s", most, what)
-		}
-		return what == "", nil
-	})
+// awaitNone is within by the stopwatch.
+func (w *world) awaitNone(ctx context.Context, most time.Duration, left func() error) error {
+	if err := script.Insist(ctx, tick, w.stopwatch.past(time.Now(), most), left); err != nil {
+		return fmt.Errorf("after %v, %w", most, err)
+	}
+	return nil
 }

@@ -11,24 +11,15 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // This file has the blows in which a day passes.
 
-// inTurn runs steps until one fails.
-func inTurn(steps ...func() error) error {
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // night stops everything for a day while some calls have no response yet.
 func (w *world) night(ctx context.Context, s Strike) error {
 	w.weather(often(30, resetAfter), often(30, failAfter), often(20, hangAfter), often(50, unavailable), often(75, limited))
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.burst(ctx, 80, false) },
 		func() error { return wait.For(ctx, 150*time.Millisecond+3*s.For) },
 		func() error { return w.dayLater(ctx) },
@@ -50,7 +41,7 @@ func (w *world) restore(ctx context.Context) error {
 		case "point in time":
 			backup, err = w.arena.keep(primary.Restore(ctx, map[string]string{"recovery_target_name": "wanted"}))
 		default:
-			err = inTurn(primary.Crash,
+			err = script.InTurn(primary.Crash,
 				func() (err error) { backup, err = w.arena.keep(primary.Clone(ctx, nil)); return err },
 				func() error { return primary.Restart(ctx) })
 		}
@@ -62,7 +53,7 @@ func (w *world) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.dayPasses(ctx) },
 		func() error { return backup.Restart(ctx) },
 		func() error { w.truth.journal.Lose(since); return w.moveTo(ctx, backup) },
@@ -94,7 +85,7 @@ func (w *world) copyBack(ctx context.Context) error {
 	w.quiet.Lock()
 	defer w.quiet.Unlock()
 	defer w.truth.journal.Lose(since)
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.dayLater(ctx) },
 		func() error { return w.vacate(ctx) },
 		func() error {
@@ -111,7 +102,7 @@ func (w *world) duplicate(ctx context.Context, name string) (at time.Time, err e
 		w.quiet.Lock()
 		defer w.quiet.Unlock()
 		at = time.Now()
-		return inTurn(
+		return script.InTurn(
 			func() error { return w.vacate(ctx) },
 			variant(w.plan,
 				func() error { return w.arena.admin(ctx, create+" TEMPLATE "+w.database) },
@@ -130,7 +121,7 @@ func (w *world) duplicate(ctx context.Context, name string) (at time.Time, err e
 // withPending makes a copy while all relays are frozen and items are pending. Then it lets the relays deliver those.
 func (w *world) withPending(ctx context.Context, copy func() error) error {
 	w.signalAll(syscall.SIGSTOP)
-	err := inTurn(func() error { return w.burst(ctx, 40, false) }, copy)
+	err := script.InTurn(func() error { return w.burst(ctx, 40, false) }, copy)
 	w.signalAll(syscall.SIGCONT)
 	if err != nil {
 		return err
@@ -165,7 +156,7 @@ func (w *world) dayPasses(ctx context.Context) error {
 	}
 	defer w.revive()
 	defer w.journal.note("a day has passed")
-	return inTurn(append(steps,
+	return script.InTurn(append(steps,
 		func() error { return w.lull(ctx, 300*time.Millisecond) },
 		func() error { return w.arena.calendar.leap(day) })...)
 }
@@ -173,7 +164,7 @@ func (w *world) dayPasses(ctx context.Context) error {
 // dayLater starts the same server again a day later.
 func (w *world) dayLater(ctx context.Context) error {
 	server := w.arena.cluster
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.dayPasses(ctx) },
 		func() error { return server.Restart(ctx) },
 		func() error { return w.moveTo(ctx, server) },
@@ -182,9 +173,9 @@ func (w *world) dayLater(ctx context.Context) error {
 
 // dump copies a database with pg_dump and psql.
 func dump(ctx context.Context, from, to string, flags ...string) error {
-	script, err := client(ctx, from, nil, "pg_dump", flags...)
+	sql, err := client(ctx, from, nil, "pg_dump", flags...)
 	if err == nil {
-		_, err = client(ctx, to, script, "psql", "-qX", "-v", "ON_ERROR_STOP=1")
+		_, err = client(ctx, to, sql, "psql", "-qX", "-v", "ON_ERROR_STOP=1")
 	}
 	return err
 }
@@ -217,5 +208,5 @@ func (w *world) moveTo(ctx context.Context, server *postgres.Cluster) error {
 	w.front.Lead(address(server))
 	w.journal.note("the primary is at %s", address(server))
 	w.app.Load().Reset()
-	return inTurn(func() error { return w.open(ctx, &w.pool, server.URL(w.database)) }, w.newOperator)
+	return script.InTurn(func() error { return w.open(ctx, &w.pool, server.URL(w.database)) }, w.newOperator)
 }

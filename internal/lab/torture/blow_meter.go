@@ -4,11 +4,12 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // This file has a meter that is deactivated while its rows overflow to Stripe's stream, which goes on accepting them.
@@ -45,7 +46,7 @@ func (w *world) loseMeter(ctx context.Context, s Strike) error {
 		return err
 	}
 	defer w.weather()
-	return inTurn(
+	return script.InTurn(
 		func() error {
 			return within(ctx, persistence, func() error {
 				if w.hasFired(slowStream) {
@@ -67,40 +68,23 @@ func (w *world) loseMeter(ctx context.Context, s Strike) error {
 }
 
 func (w *world) hasFired(rule int) bool {
-	for _, r := range w.provider.Faults() {
-		if r.ID == rule {
-			return r.Fired > 0
-		}
-	}
-	return false
+	return slices.ContainsFunc(w.provider.Faults(), func(r fault.Rule) bool { return r.ID == rule && r.Fired > 0 })
 }
 
 func (w *world) changeMeter(verb string) error {
-	r := httptest.NewRequest(http.MethodPost, "/v1/billing/meters/mtr_"+fleetingMeter+"/"+verb, nil)
-	r.SetBasicAuth(w.plan.secretKey(w.plan.Relays), "")
-	response := httptest.NewRecorder()
-	w.provider.Handler().ServeHTTP(response, r)
-	if response.Code != http.StatusOK {
-		return fmt.Errorf("%s the meter: %s", verb, response.Body)
-	}
-	return nil
+	return w.provider.asOperator().Call(http.MethodPost, "/v1/billing/meters/mtr_"+fleetingMeter+"/"+verb, nil, &struct{}{})
 }
 
 // meterIsQuiet returns an error while the meter has open items.
 func (w *world) meterIsQuiet(ctx context.Context) error {
-	var open int
-	err := w.db().QueryRow(ctx,
-		`SELECT count(*) FROM weir.items WHERE state IN ('pending', 'leased') AND payload ->> 'meter' = $1`, fleetingMeter).Scan(&open)
-	if err == nil && open > 0 {
-		return fmt.Errorf("%d items of %s are open", open, fleetingMeter)
-	}
-	return err
+	return w.none(ctx, "items of "+fleetingMeter+" are open",
+		`SELECT count(*) FROM weir.items WHERE state IN ('pending', 'leased') AND payload ->> 'meter' = $1`, fleetingMeter)
 }
 
 // repairMeter takes the operator's steps once, and returns an error unless all rows are billed by now.
 func (w *world) repairMeter(ctx context.Context, rows int) error {
 	var compared any
-	err := inTurn(
+	err := script.InTurn(
 		func() error { return w.actOn(ctx, "requeue", "meter_inactive") },
 		func() error { return w.meterIsQuiet(ctx) },
 		func() error { return w.weir(ctx, &compared, "reconcile", "--apply") },

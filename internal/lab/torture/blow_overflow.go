@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // This file has a large customer, whose rows overflow to Stripe's stream while the primary changes. After lost commits,
@@ -79,7 +80,7 @@ func (w *world) plannedSwitchover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.holds(ctx, primary, standbyStreams) },
 		func() error { return w.overflow(ctx) },
 		func() error { return w.sellMuch(ctx, 100) },
@@ -113,7 +114,5 @@ SELECT coalesce(sum((payload ->> 'value')::bigint), 0), count(*) FILTER (WHERE s
 }
 
 func (w *world) checkLargeCustomer(ctx context.Context, patience time.Duration) {
-	if err := within(ctx, patience, func() error { return w.largeCustomerPays(ctx, false) }); err != nil {
-		w.fail("%w", err)
-	}
+	w.failIf(within(ctx, patience, func() error { return w.largeCustomerPays(ctx, false) }))
 }

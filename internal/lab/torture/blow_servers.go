@@ -10,7 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // This file has the blows that move to another server.
@@ -29,7 +31,7 @@ func (w *world) failover(ctx context.Context, s Strike) error {
 	if err != nil {
 		return err
 	}
-	if err := inTurn(func() error { return w.holds(ctx, primary, standbyStreams) }, func() error { return wait.For(ctx, s.For) }); err != nil {
+	if err := script.InTurn(func() error { return w.holds(ctx, primary, standbyStreams) }, func() error { return wait.For(ctx, s.For) }); err != nil {
 		return err
 	}
 	w.weather()
@@ -40,7 +42,7 @@ func (w *world) failover(ctx context.Context, s Strike) error {
 	defer cancel()
 	_ = w.holds(bounded, primary, drained) // the items of a failing customer stay open
 	since, slow := time.Now().Add(-500*time.Millisecond), sluggish(longLease/2-200*time.Millisecond)
-	return inTurn(
+	return script.InTurn(
 		func() error { return w.overflow(ctx) },
 		func() error { return standby.Set(ctx, "primary_conninfo", "") },
 		func() error { return w.holds(ctx, primary, alone) },
@@ -70,7 +72,7 @@ func (w *world) cutover(ctx context.Context) error {
 		return err
 	}
 	from, to := old.URL(w.database), next.URL(w.database)
-	if err := run(ctx, next.URL("postgres"), "CREATE DATABASE "+w.database+" OWNER "+ownerRole); err != nil {
+	if err := stage.Execute(ctx, next.URL("postgres"), "CREATE DATABASE "+w.database+" OWNER "+ownerRole); err != nil {
 		return err
 	}
 	how := variant(w.plan, "subscription, sequences left behind", "subscription, sequences set", "pg_dump")
@@ -84,7 +86,7 @@ func (w *world) cutover(ctx context.Context) error {
 	}
 	w.quiet.Lock()
 	defer w.quiet.Unlock()
-	return inTurn(func() error { return w.vacate(ctx) }, move, old.ShutDown, func() error { return w.moveTo(ctx, next) })
+	return script.InTurn(func() error { return w.vacate(ctx) }, move, old.ShutDown, func() error { return w.moveTo(ctx, next) })
 }
 
 // subscribe makes the next server a subscriber, as the Postgres manual describes.
@@ -95,11 +97,11 @@ func (w *world) subscribe(ctx context.Context, next *postgres.Cluster) error {
 		return err
 	}
 	publisher.RawQuery = "" // not every libpq knows its parameters
-	return inTurn(
+	return script.InTurn(
 		func() error { return dump(ctx, from, to, "--schema-only") },
-		func() error { return run(ctx, from, "CREATE PUBLICATION cutover FOR TABLES IN SCHEMA weir") },
+		func() error { return stage.Execute(ctx, from, "CREATE PUBLICATION cutover FOR TABLES IN SCHEMA weir") },
 		func() error {
-			return run(ctx, to, "CREATE SUBSCRIPTION cutover CONNECTION '"+publisher.String()+"' PUBLICATION cutover")
+			return stage.Execute(ctx, to, "CREATE SUBSCRIPTION cutover CONNECTION '"+publisher.String()+"' PUBLICATION cutover")
 		},
 		func() error { return w.holds(ctx, next, `SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel`) },
 	)
@@ -122,7 +124,7 @@ SELECT pg_current_wal_lsn()::text, string_agg(format('SELECT setval(%L, %s)', fo
 	if setSequences {
 		statements = append(statements, sequences)
 	}
-	return run(ctx, next.URL(w.database), statements...)
+	return stage.Execute(ctx, next.URL(w.database), statements...)
 }
 
 // holds waits until a query on a server returns true.

@@ -80,9 +80,7 @@ func (w *world) weather(rules ...fault.Rule) {
 	for i := range rules {
 		rules[i].Match.Method = http.MethodPost
 	}
-	if err := w.addFaults(rules); err != nil {
-		w.fail("harness: %w", err)
-	}
+	w.addFaults(rules)
 }
 
 // often returns a rule for some calls in a hundred.

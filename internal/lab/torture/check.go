@@ -12,23 +12,19 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
 
 // check is the verdict of make torture: it compares what weir did with what really happened. It stops the relays in
 // order at the end, and checks that too.
-func (w *world) check(ctx context.Context) {
-	if !w.readHistory(ctx) {
-		return
-	}
-	rows, err := w.rows(ctx)
+func (w *world) check(ctx context.Context) error {
+	rows, err := w.finalRows(ctx)
 	if err != nil {
-		w.fail("harness: %w", err)
-		return
+		return err
 	}
 	if w.decisions, err = w.readDecisions(ctx); err != nil {
-		w.fail("harness: %w", err)
-		return
+		return harness(err)
 	}
 	w.checkItems(rows)
 	w.checkLedger(rows)
@@ -43,22 +39,26 @@ func (w *world) check(ctx context.Context) {
 	}
 	w.checkPromises(ctx, 0)
 	if !w.failed() {
-		w.checkAudit(ctx)
+		w.failIf(w.checkAudit(ctx))
 	}
 	w.checkStop(ctx)
 	w.checkLogs()
+	return nil
 }
 
-// readHistory reads the history to its end, and reports whether that has worked.
-func (w *world) readHistory(ctx context.Context) bool {
+// finalRows reads the history to its end, and returns the rows.
+func (w *world) finalRows(ctx context.Context) (map[string]row, error) {
 	if w.history != nil {
 		if err := w.history.read(ctx); err != nil {
-			w.fail("harness: %w", err)
-			return false
+			return nil, harness(err)
 		}
 	}
-	return true
+	rows, err := w.rows(ctx)
+	return rows, harness(err)
 }
+
+// harness marks an error that is no finding about weir.
+func harness(err error) error { return fetch.Wrap("harness", err) }
 
 // checkItems compares the committed items with the rows and the ledger.
 func (w *world) checkItems(rows map[string]row) {
@@ -207,30 +207,27 @@ func (w *world) checkLedger(rows map[string]row) {
 }
 
 // checkAudit runs an audit on the relay that streams.
-func (w *world) checkAudit(ctx context.Context) {
+func (w *world) checkAudit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	for _, r := range w.relays {
-		if !r.streams(ctx) {
-			continue
-		}
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+r.listen+"/audit", nil)
-		if err != nil {
-			w.fail("harness: %w", err)
-			return
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			w.fail("audit: %w", err)
-			return
-		}
-		defer response.Body.Close()
-		var finding struct{ Drift int64 }
-		if err := json.NewDecoder(response.Body).Decode(&finding); err != nil || response.StatusCode != http.StatusOK || finding.Drift != 0 {
-			w.fail("audit: %s, drift %d (%v)", response.Status, finding.Drift, err)
-		}
-		return
+	r := w.streamer(ctx)
+	if r == nil {
+		return nil
 	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+r.listen+"/audit", nil)
+	if err != nil {
+		return harness(err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return fmt.Errorf("audit: %w", err)
+	}
+	defer response.Body.Close()
+	var finding struct{ Drift int64 }
+	if err := json.NewDecoder(response.Body).Decode(&finding); err != nil || response.StatusCode != http.StatusOK || finding.Drift != 0 {
+		return fmt.Errorf("audit: %s, drift %d (%v)", response.Status, finding.Drift, err)
+	}
+	return nil
 }
 
 // checkStop stops the relays in order. The last one must leave no item leased, and must report its position to the
@@ -244,10 +241,7 @@ func (w *world) checkStop(ctx context.Context) {
 	if w.failed() {
 		return
 	}
-	var leased int
-	if err := w.db().QueryRow(ctx, `SELECT count(*) FROM weir.deliveries WHERE state = 'leased'`).Scan(&leased); err != nil || leased > 0 {
-		w.fail("%d items are leased after the last relay stopped (%v)", leased, err)
-	}
+	w.failIf(w.none(ctx, "items are leased after the last relay stopped", `SELECT count(*) FROM weir.deliveries WHERE state = 'leased'`))
 	if len(w.relays) > 1 {
 		return // another relay may have taken over the slot meanwhile
 	}

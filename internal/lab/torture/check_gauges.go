@@ -134,12 +134,7 @@ type journey struct {
 }
 
 // checkGauges is for a bad day whose items have all arrived.
-func (w *world) checkGauges(ctx context.Context) {
-	rows, err := w.rows(ctx)
-	if err != nil {
-		w.fail("harness: %w", err)
-		return
-	}
+func (w *world) checkGauges(rows map[string]row) {
 	var all []journey
 	for identifier, r := range rows {
 		calls := w.provider.seen(identifier)

@@ -2,7 +2,6 @@ package torture
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -12,12 +11,7 @@ import (
 
 // checkWaits is the verdict of a bad day. Each item is accepted promptly, or else the fault has touched it, and it is
 // accepted soon after the fault's end.
-func (w *world) checkWaits(ctx context.Context, h harm) {
-	byIdentifier, err := w.rows(ctx)
-	if err != nil {
-		w.fail("harness: %w", err)
-		return
-	}
+func (w *world) checkWaits(byIdentifier map[string]row, h harm) {
 	if len(byIdentifier) != w.truth.size() {
 		w.fail("%d items were committed, and %d are there", w.truth.size(), len(byIdentifier))
 	}

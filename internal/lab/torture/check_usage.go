@@ -33,15 +33,15 @@ func (w *world) checkUsage(ctx context.Context) {
 	}
 }
 
-// usageLeft returns what isn't counted or emitted yet, or "".
-func (w *world) usageLeft(ctx context.Context) string {
+// usageLeft returns an error if something isn't counted or emitted yet.
+func (w *world) usageLeft(ctx context.Context) error {
 	var left, due int
 	err := w.db().QueryRow(ctx, `
 SELECT (SELECT count(*) FROM weir.usage u WHERE NOT pg_visible_in_snapshot(u.xact, c.snapshot)),
        (SELECT count(*) FROM weir.windows WHERE next_at IS NOT NULL)
   FROM weir.cursors c`).Scan(&left, &due)
 	if err != nil || left+due > 0 {
-		return fmt.Sprintf("%d rows of usage aren't counted, and %d windows are due (%v)", left, due, err)
+		return fmt.Errorf("%d rows of usage aren't counted, and %d windows are due (%v)", left, due, err)
 	}
-	return ""
+	return nil
 }

@@ -44,11 +44,7 @@ type arrival struct {
 }
 
 // arrivals returns each customer's items in the order of their usage.
-func (w *world) arrivals(ctx context.Context) (map[string][]arrival, error) {
-	items, err := w.rows(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (w *world) arrivals(items map[string]row) (map[string][]arrival, error) {
 	byCustomer := map[string][]arrival{}
 	for identifier, r := range items {
 		entry, _ := w.provider.Entry(identifier)
@@ -68,8 +64,8 @@ func (w *world) arrivals(ctx context.Context) (map[string][]arrival, error) {
 // one after the other, so the values of its items tell which item has which rows.
 //
 // A journey begins after the planned wait of every. That wait may also end sooner, when the row becomes part of an item.
-func (w *world) usageJourneys(ctx context.Context, commits usageCommits) ([]journey, error) {
-	arrivals, err := w.arrivals(ctx)
+func (w *world) usageJourneys(items map[string]row, commits usageCommits) ([]journey, error) {
+	arrivals, err := w.arrivals(items)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -24,7 +25,6 @@ type history struct {
 	relations map[uint32]*pglogrepl.RelationMessage
 	end       pglogrepl.LSN        // end of the last transaction that was read
 	rows      map[int64][]*version // by id
-	deletes   int
 }
 
 // version is one version of a row of weir.deliveries, and the transaction that wrote it.
@@ -104,8 +104,6 @@ SELECT data FROM pg_logical_slot_get_binary_changes($1, NULL, NULL, 'proto_versi
 			open = append(open, h.version(m.RelationID, m.Tuple, begin, true))
 		case *pglogrepl.UpdateMessage:
 			open = append(open, h.version(m.RelationID, m.NewTuple, begin, false))
-		case *pglogrepl.DeleteMessage:
-			h.deletes++
 		case *pglogrepl.CommitMessage:
 			// After a crash the server may repeat earlier transactions.
 			if m.TransactionEndLSN > h.end {
@@ -120,60 +118,36 @@ SELECT data FROM pg_logical_slot_get_binary_changes($1, NULL, NULL, 'proto_versi
 }
 
 func (h *history) version(relation uint32, tuple *pglogrepl.TupleData, begin *pglogrepl.BeginMessage, insert bool) *version {
-	v := &version{commit: begin.CommitTime, lsn: begin.FinalLSN, insert: insert}
+	text := map[string]string{} // of the columns that aren't null
 	for i, c := range tuple.Columns {
-		if c.DataType != pglogrepl.TupleDataTypeText {
-			continue
-		}
-		text := string(c.Data)
-		switch h.relations[relation].Columns[i].Name {
-		case "id":
-			v.id = number(text)
-		case "exporter":
-			v.exporter = text
-		case "state":
-			v.state = machine.State(text)
-		case "from_state":
-			v.from = machine.State(text)
-		case "lease_token":
-			v.token = number(text)
-		case "attempts":
-			v.attempts = number(text)
-		case "next_attempt_at":
-			v.next = moments(text)
-		case "first_attempt_at":
-			v.first = moments(text)
-		case "lease_expires_at":
-			v.expires = moments(text)
-		case "cleared_at":
-			v.cleared = moments(text)
-		case "lease_owner":
-			v.owner = text
-		case "provider_ref":
-			v.providerRef = text
-		case "last_error":
-			v.lastError = text
-		case "quarantine_reason":
-			v.reason = text
-		case "abandoned_at":
-			v.abandoned = true
+		if c.DataType == pglogrepl.TupleDataTypeText {
+			text[h.relations[relation].Columns[i].Name] = string(c.Data)
 		}
 	}
-	return v
+	return &version{
+		commit: begin.CommitTime, lsn: begin.FinalLSN, insert: insert,
+		id: number(text["id"]), exporter: text["exporter"],
+		state: machine.State(text["state"]), from: machine.State(text["from_state"]),
+		token: number(text["lease_token"]), attempts: number(text["attempts"]),
+		next: moments(text["next_attempt_at"]), first: moments(text["first_attempt_at"]),
+		expires: moments(text["lease_expires_at"]), cleared: moments(text["cleared_at"]),
+		owner: text["lease_owner"], providerRef: text["provider_ref"], lastError: text["last_error"],
+		reason: text["quarantine_reason"], abandoned: text["abandoned_at"] != "",
+	}
 }
 
 func number(text string) int64 {
-	n, err := strconv.ParseInt(text, 10, 64)
+	n, err := strconv.ParseInt(cmp.Or(text, "0"), 10, 64)
 	if err != nil {
 		panic(err) // the column is an integer
 	}
 	return n
 }
 
-// moments parses a timestamptz from a server in UTC.
+// moments parses a timestamptz from a server in UTC. "" is the zero time.
 func moments(text string) time.Time {
 	t, err := time.Parse("2006-01-02 15:04:05.999999Z07", strings.TrimSpace(text))
-	if err != nil {
+	if err != nil && text != "" {
 		panic(err) // the column is a timestamptz
 	}
 	return t

@@ -70,6 +70,14 @@ func until(ctx context.Context, yes func(context.Context) bool) error {
 	return err
 }
 
+// untilTrue is until for a query.
+func (w *world) untilTrue(ctx context.Context, sql string, args ...any) error {
+	return until(ctx, func(ctx context.Context) (yes bool) {
+		err := w.db().QueryRow(ctx, sql, args...).Scan(&yes)
+		return err == nil && yes
+	})
+}
+
 // missed marks an error as errMissed.
 func missed(err error) error { return fmt.Errorf("%w: %w", errMissed, err) }
 

@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,8 +43,8 @@ const person = "torture"
 
 // command runs one of weir's commands as the operator, with more variables, and returns its JSON output.
 func (w *world) command(ctx context.Context, env []string, args ...string) ([]byte, error) {
-	command := exec.CommandContext(ctx, w.arena.options.Program, append(args, "--json", "--config", w.operator)...)
-	command.Env = append([]string{"HOME=" + w.dir}, env...)
+	weir := process.Options{Program: w.arena.options.Program, Home: w.dir, Env: env}
+	command := weir.Command(ctx, append(args, "--json", "--config", w.operator)...)
 	var said bytes.Buffer
 	command.Stderr = &said
 	out, err := command.Output()
@@ -107,27 +108,17 @@ SELECT EXISTS (SELECT FROM weir.operations o JOIN weir.items i ON i.id = o.item_
 // has put on hold.
 func (w *world) steward(ctx context.Context) {
 	for wait.For(ctx, lease/10) == nil {
-		rows, err := w.db().Query(ctx, `
+		rows, _ := w.db().Query(ctx, `
 SELECT identifier, state FROM weir.items
  WHERE state IN ('uncertain', 'rejected', 'quarantined')
    AND lease_token > 0 AND abandoned_at IS NULL AND quarantine_reason IS DISTINCT FROM 'held'`)
-		if err != nil {
-			continue
-		}
-		waiting := map[string]machine.State{}
-		for rows.Next() {
-			var identifier string
-			var state machine.State
-			if rows.Scan(&identifier, &state) == nil {
-				waiting[identifier] = state
-			}
-		}
-		for identifier, state := range waiting {
-			it, known := w.truth.of(identifier)
+		waiting, _ := pgx.CollectRows(rows, pgx.RowToStructByPos[struct{ Identifier, State string }]) // Postgres may be down
+		for _, item := range waiting {
+			it, known := w.truth.of(item.Identifier)
 			if !known {
 				continue // its producer doesn't know of the commit yet
 			}
-			if err := w.attend(ctx, it, state); err != nil && !errors.Is(err, errMissed) && ctx.Err() == nil {
+			if err := w.attend(ctx, it, machine.State(item.State)); err != nil && !errors.Is(err, errMissed) && ctx.Err() == nil {
 				w.fail("harness: steward: %w", err)
 			}
 		}

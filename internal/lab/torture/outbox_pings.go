@@ -86,7 +86,5 @@ SELECT count(*)
 
 // checkPings checks that each row which has left the table has its two items. checkItems does so for public.events.
 func (w *world) checkPings(ctx context.Context) {
-	if rows, err := fetch.Value[int](ctx, w.db(), "compare the pings", unsentPingsSQL); err != nil || rows > 0 {
-		w.fail("%d rows have left public.pings without their two items (%v)", rows, err)
-	}
+	w.failIf(w.none(ctx, "rows have left public.pings without their two items", unsentPingsSQL))
 }

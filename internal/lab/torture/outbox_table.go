@@ -70,14 +70,10 @@ func insertEvent(ctx context.Context, tx pgx.Tx, it Item) error {
 	return err
 }
 
-// eventsLeft returns a finding if the outbox table isn't empty.
-func (w *world) eventsLeft(ctx context.Context) string {
-	var rows int
-	if err := w.db().QueryRow(ctx, `SELECT count(*) FROM public.events`).Scan(&rows); err != nil || rows > 0 {
-		return fmt.Sprintf("%d rows are in the outbox table (%v)", rows, err)
+// eventsLeft returns an error unless the outbox tables are empty.
+func (w *world) eventsLeft(ctx context.Context) error {
+	if err := w.none(ctx, "rows are in the outbox table", `SELECT count(*) FROM public.events`); err != nil {
+		return err
 	}
-	if err := w.pingsLeft(ctx); err != nil {
-		return err.Error()
-	}
-	return ""
+	return w.pingsLeft(ctx)
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 )
 
 // The roles are those of docs/operate/roles.md, with the grants that it links to, and the schema's owner. None of them is a
@@ -17,7 +19,6 @@ const (
 	producerRole = "app"
 	inserterRole = "inserter" // a producer that may only INSERT
 
-	rolePassword = "torture"
 )
 
 // pages are the statements that users copy from the documentation. The harness reads them there, so it always checks
@@ -61,9 +62,9 @@ func readPages(sources string) (p pages, err error) {
 	}
 	grants, err := os.ReadFile(filepath.Join(sources, "migrations", "grants.txt"))
 	privileges += strings.ReplaceAll(string(grants), "TO weir_producer;", "TO "+producerRole+";")
-	p.roles = "CREATE ROLE " + ownerRole + " LOGIN PASSWORD '" + rolePassword + "';"
+	p.roles = "CREATE ROLE " + ownerRole + " LOGIN PASSWORD '" + stage.Password + "';"
 	for statement := range strings.SplitAfterSeq(comment.ReplaceAllString(privileges, ""), ";") {
-		statement = strings.TrimSpace(strings.ReplaceAll(statement, "'…'", "'"+rolePassword+"'"))
+		statement = strings.TrimSpace(strings.ReplaceAll(statement, "'…'", "'"+stage.Password+"'"))
 		if producer.MatchString(statement) && !strings.HasPrefix(statement, "GRANT SELECT") && !strings.HasPrefix(statement, "GRANT EXECUTE") {
 			statement += producer.ReplaceAllString(statement, inserterRole)
 		}

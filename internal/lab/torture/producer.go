@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
-
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/torture/judge"
 	"github.com/weir-relay/weir/outbox"
 )
@@ -77,12 +76,7 @@ func (w *world) record(tx *Transaction, began time.Time, outcome judge.Outcome) 
 			mark := w.plan.mark(it.identifier(), fmt.Sprint(it.Value))
 			w.truth.journal.Note(judge.Record{Ref: it.Ref, Mark: mark, Customer: it.Customer, Last: tx.Last}, began, outcome)
 		}
-		switch outcome {
-		case judge.Committed:
-			w.truth.commit(items)
-		case judge.RolledBack:
-			w.truth.undo(items)
-		}
+		w.truth.note(items, outcome)
 	}
 	note(tx.Items, outcome)
 	note(tx.Undone, judge.RolledBack)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 // provider is a sandbox that records which relay has made each call. It runs in the harness, so it survives everything
@@ -50,7 +50,7 @@ type call struct {
 	ref      string    // Request-Id of the response, "" if it had none
 }
 
-func newProvider(p *Plan, now func() time.Time) (*provider, error) {
+func newProvider(p *Plan, now func() time.Time) *provider {
 	config := sandbox.Config{Seed: p.Seed, Clock: now}
 	config.Behaviour.SeparateRoutes = true
 	for _, name := range meters {
@@ -74,14 +74,16 @@ func newProvider(p *Plan, now func() time.Time) (*provider, error) {
 	if p.BadDay != nil {
 		s.receiver = &receiver{sandbox: s.Handler(), taken: map[string]int{}}
 	}
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
+	socket := localhttp.Listen()
 	s.address = socket.Addr().String()
 	s.server = &http.Server{Handler: s.record(s.Handler()), ReadHeaderTimeout: 10 * time.Second, ConnContext: noteConnection}
 	go s.server.Serve(socket) //nolint:errcheck // it ends with close
-	return s, nil
+	return s
+}
+
+// asOperator returns a client of the sandbox whose requests aren't recorded.
+func (s *provider) asOperator() localhttp.Stripe {
+	return localhttp.Stripe{Handler: s.Handler(), Key: s.plan.secretKey(s.plan.Relays)}
 }
 
 // poison makes all calls for some customers fail, before or after they take effect.

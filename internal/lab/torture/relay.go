@@ -36,9 +36,11 @@ func (w *world) newRelay(index int, database string) (*relay, error) {
 	if r.pool, err = proxy.New(w.way()); err != nil {
 		return nil, err
 	}
+	w.cleanup.DeferFunc(r.pool.Close)
 	if r.stream, err = proxy.New(w.server()); err != nil {
 		return nil, err
 	}
+	w.cleanup.DeferFunc(r.stream.Close)
 	r.putAtDistance()
 	if r.listen, err = process.FreeAddress(); err != nil {
 		return nil, err
@@ -46,6 +48,8 @@ func (w *world) newRelay(index int, database string) (*relay, error) {
 	if r.logFile, err = os.Create(filepath.Join(w.dir, fmt.Sprintf("relay-%d.log", index))); err != nil {
 		return nil, err
 	}
+	w.cleanup.Defer(r.logFile.Close)
+	w.cleanup.DeferFunc(func() { _ = r.ask((*process.Relay).Kill) }) // normally it was stopped in order before
 	return r, r.configure(w.lane)
 }
 
@@ -225,9 +229,8 @@ func (r *relay) streams(ctx context.Context) (yes bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_ = r.ask(func(p *process.Relay) error {
-		s, err := p.Status(ctx)
-		yes = err == nil && s.Stream.Mode == "streaming"
-		return err
+		yes = p.Streams(ctx)
+		return nil
 	})
 	return yes
 }
@@ -243,15 +246,6 @@ func (r *relay) metric(ctx context.Context, name, label string) (n float64, err 
 	return n, err
 }
 
-func (r *relay) close() {
-	if r.process != nil {
-		_ = r.process.Kill() // normally it was stopped in order before
-	}
-	r.pool.Close()
-	r.stream.Close()
-	r.logFile.Close()
-}
-
 // blowYAML returns a configuration that is close to weir's defaults.
 func (w *world) blowYAML(url, replicationURL, listen string, caller int) string {
 	return fmt.Sprintf(`database:
@@ -265,4 +259,14 @@ lanes:
   stripe:
     stripe: {key: %s, url: "http://%s", timeout: %s, rate_limit_delay: 300ms, concurrency: %d}
 `, url, replicationURL, longLease, listen, w.plan.secretKey(caller), w.provider.address, longLease/2, w.plan.Calls)
+}
+
+// each does something to relays in turn, until that fails.
+func each(relays []*relay, do func(*relay) error) error {
+	for _, r := range relays {
+		if err := do(r); err != nil {
+			return err
+		}
+	}
+	return nil
 }

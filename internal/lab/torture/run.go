@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 	"github.com/weir-relay/weir/machine"
@@ -104,19 +104,23 @@ func (a *Arena) newWorld(ctx context.Context, p *Plan) (_ *world, err error) {
 		if w.front, err = proxy.New(address(a.cluster)); err != nil {
 			return nil, err
 		}
+		w.cleanup.DeferFunc(w.front.Close)
 	}
 	if err := w.connect(ctx); err != nil {
 		return nil, err
 	}
 	if p.Pooler != "" {
 		w.pooler, err = postgres.StartPooler(ctx, postgres.PoolerOptions{
-			Server: w.server(), Mode: p.Pooler, Users: map[string]string{relayRole: rolePassword},
+			Server: w.server(), Mode: p.Pooler, Users: map[string]string{relayRole: stage.Password},
 			// After a server was down, the pooler pauses for 15 s.
 			Settings: map[string]string{"server_login_retry": "0.2"},
 		})
-		if errors.Is(err, postgres.ErrNoPooler) && p.Blow == "" {
+		switch {
+		case err == nil:
+			w.cleanup.Defer(w.pooler.Stop)
+		case errors.Is(err, postgres.ErrNoPooler) && p.Blow == "":
 			w.journal.note("without a pooler: %v", err)
-		} else if err != nil {
+		default:
 			return nil, err
 		}
 	}
@@ -126,7 +130,8 @@ UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FRO
 		return nil, err
 	}
 	if p.Snapshot {
-		if err := w.skipIDs(ctx); err != nil {
+		// These are the ids of a table that is in use. Lanes keep no bookmarks among the first few hundred.
+		if _, err := w.db().Exec(ctx, `SELECT setval('weir.outbox_id_seq', 1000)`); err != nil {
 			return nil, err
 		}
 	}
@@ -135,9 +140,8 @@ UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FRO
 			return nil, err
 		}
 	}
-	if w.provider, err = newProvider(p, a.calendar.now); err != nil {
-		return nil, err
-	}
+	w.provider = newProvider(p, a.calendar.now)
+	w.cleanup.DeferFunc(w.provider.close)
 	for i := range p.Relays {
 		r, err := w.newRelay(i, w.database)
 		if err != nil {
@@ -152,37 +156,37 @@ UPDATE weir.home SET history = regexp_replace(history, '[0-9]+$', oid::text) FRO
 func (w *world) play(ctx context.Context) {
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Minute, fmt.Errorf("the run took more than 5 minutes"))
 	defer cancel()
-	for _, r := range w.relays {
-		if err := r.start(); err != nil {
-			w.fail("start: %w", err)
-			return
-		}
+	if err := each(w.relays, (*relay).start); err != nil {
+		w.fail("start: %w", err)
+		return
 	}
 	if w.plan.Blow != "" {
 		w.playBlow(ctx)
 		return
 	}
-	defer w.startStopwatch(ctx)()
-	if w.plan.Every > 0 {
-		w.playUsageDay(ctx)
-		return
+	defer w.startStopwatch(ctx)() //nolint:errcheck // it has none
+	switch {
+	case w.plan.Every > 0:
+		w.failIf(w.playUsageDay(ctx))
+	case w.plan.BadDay != nil:
+		w.failIf(w.playBadDay(ctx))
+	default:
+		w.failIf(w.playFaults(ctx))
 	}
-	if w.plan.BadDay != nil {
-		w.playBadDay(ctx)
-		return
-	}
+}
+
+// playFaults plays the first part of a seed.
+func (w *world) playFaults(ctx context.Context) error {
 	if t := w.plan.Trial; t.Kind != "" {
 		if err := w.try(ctx); err != nil {
-			w.fail("trial %s (busy: %t): %w", t.Kind, t.Busy, err)
-			w.readHistory(ctx)
-			return
+			_, unread := w.finalRows(ctx) // for the evidence
+			return errors.Join(fmt.Errorf("trial %s (busy: %t): %w", t.Kind, t.Busy, err), unread)
 		}
 	}
 	if w.scene == nil && len(slices.Concat(w.plan.Tracks...)) == 0 {
 		// Only the producers' items test the wakes here. If they came before the stream, its first sweep would find all.
 		if err := w.atWork(ctx, w.relays...); err != nil {
-			w.fail("harness: %w", err)
-			return
+			return harness(err)
 		}
 	}
 	w.faultsBegan = time.Now()
@@ -197,11 +201,7 @@ func (w *world) play(ctx context.Context) {
 		watch.Go(func() { w.keepSnapshot(watching) })
 	}
 	if w.scene != nil {
-		acts.Go(func() {
-			if err := w.scene(ctx); err != nil {
-				w.fail("harness: %w", err)
-			}
-		})
+		acts.Go(func() { w.failIf(harness(w.scene(ctx))) })
 	}
 	for i, line := range w.plan.Producers {
 		acts.Go(func() {
@@ -225,7 +225,7 @@ func (w *world) play(ctx context.Context) {
 	w.settle(ctx)
 	stopWatching()
 	watch.Wait()
-	w.check(ctx)
+	return w.check(ctx)
 }
 
 // turnMoody begins the provider's constant faults.
@@ -234,32 +234,13 @@ func (w *world) turnMoody() {
 		w.journal.note("the provider: %s, probability %v", mood.Name, mood.Match.Probability)
 	}
 	// The first rule that matches applies. No mood may bill an item that its customer's failures then keep open.
-	if err := w.addFaults(slices.Concat(w.plan.poison(), w.plan.Moods)); err != nil {
-		w.fail("harness: %w", err)
-	}
+	w.addFaults(slices.Concat(w.plan.poison(), w.plan.Moods))
 }
 
 func (w *world) close(ctx context.Context) []error {
-	for _, r := range w.relays {
-		r.close()
-	}
-	if w.provider != nil {
-		w.provider.close()
-	}
-	for _, pool := range []*pgxpool.Pool{w.db(), w.app.Load()} {
-		if pool != nil {
-			pool.Close()
-		}
-	}
-	if w.pooler != nil {
-		if err := w.pooler.Stop(); err != nil {
-			w.fail("harness: stop the pooler: %w", err)
-		}
-	}
-	if w.front != nil {
-		w.front.Close() // the database goes with its server
-	} else if err := w.drop(ctx); err != nil {
-		w.fail("drop the database: %w", err)
+	w.failIf(harness(w.cleanup.Close()))
+	if w.front == nil { // otherwise the database goes with its server
+		w.failIf(fetch.Wrap("drop the database", w.drop(ctx)))
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -2,7 +2,7 @@ package torture
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"syscall"
@@ -22,9 +22,7 @@ import (
 func (w *world) settle(ctx context.Context) {
 	w.provider.ClearFaults()
 	w.provider.Down(false)
-	if err := w.addFaults(w.plan.poison()); err != nil {
-		w.fail("harness: %w", err)
-	}
+	w.addFaults(w.plan.poison())
 	w.revive()
 	if w.plan.Poisoned > 0 && w.plan.Order == machine.BestEffort {
 		w.journal.note("nothing fails any more but some customers' calls")
@@ -48,30 +46,28 @@ func (w *world) revive() {
 	}
 }
 
-func (w *world) addFaults(rules []fault.Rule) error {
+func (w *world) addFaults(rules []fault.Rule) {
 	for _, r := range rules {
-		if _, err := w.provider.AddFault(r); err != nil {
-			return err
-		}
+		_, err := w.provider.AddFault(r)
+		w.failIf(harness(err))
 	}
-	return nil
 }
 
 // rest waits until nothing is left, and fails the run if that takes too long.
-func (w *world) rest(ctx context.Context, what func(context.Context) string) bool {
+func (w *world) rest(ctx context.Context, what func(context.Context) error) bool {
 	begun := time.Now()
 	bounded, cancel := context.WithTimeout(ctx, w.patience())
 	defer cancel()
-	var left string
+	var left error
 	err := wait.Until(bounded, 150*time.Millisecond, func() (bool, error) { // a check reads all items, on the relays' processors
 		now := what(bounded)
 		if bounded.Err() == nil {
 			left = now // not the result of an interrupted check
 		}
-		return left == "", nil
+		return left == nil, nil
 	})
-	if err != nil && left != "" {
-		w.fail("not at rest %v after the last fault: %s", w.patience(), left)
+	if err != nil && left != nil {
+		w.fail("not at rest %v after the last fault: %w", w.patience(), left)
 		return false
 	}
 	w.journal.note("at rest after %v", time.Since(begun).Round(time.Millisecond))
@@ -80,18 +76,13 @@ func (w *world) rest(ctx context.Context, what func(context.Context) string) boo
 
 // others returns a finding if items are open although their customer's calls don't fail: one customer's faults must not
 // affect others.
-func (w *world) others(ctx context.Context) string {
+func (w *world) others(ctx context.Context) error {
 	var poisoned []string
 	for _, r := range w.plan.poison() {
 		poisoned = append(poisoned, r.Match.Customer)
 	}
-	var n int
-	err := w.db().QueryRow(ctx, `
-SELECT count(*) FROM weir.items WHERE state IN ('pending', 'leased') AND payload->>'customer' <> ALL ($1)`, poisoned).Scan(&n)
-	if err != nil || n > 0 {
-		return fmt.Sprintf("%d items are open of customers whose calls work (%v)", n, err)
-	}
-	return ""
+	return w.none(ctx, "items are open of customers whose calls work", `
+SELECT count(*) FROM weir.items WHERE state IN ('pending', 'leased') AND payload->>'customer' <> ALL ($1)`, poisoned)
 }
 
 // patience returns how long to wait for all items to be finished: longer if there are more.
@@ -99,36 +90,34 @@ func (w *world) patience() time.Duration {
 	return w.arena.options.Patience + time.Duration(w.truth.size())*5*time.Millisecond
 }
 
-// unsettled returns what is not finished, or "".
-func (w *world) unsettled(ctx context.Context) string {
-	if left := w.eventsLeft(ctx); left != "" { // first, since its rows become open items
-		return left
+// unsettled returns an error about what is not finished.
+func (w *world) unsettled(ctx context.Context) error {
+	if err := w.eventsLeft(ctx); err != nil { // first, since its rows become open items
+		return err
 	}
 	counts, err := w.count(ctx)
 	if err != nil {
-		return err.Error()
+		return err
 	}
 	if n := counts.Get("stripe", machine.Pending) + counts.Get("stripe", machine.Leased); n > 0 {
-		return fmt.Sprintf("%d items are open", n)
+		return fmt.Errorf("%d items are open", n)
 	}
-	if left := w.usageLeft(ctx); left != "" {
-		return left
+	if err := w.usageLeft(ctx); err != nil {
+		return err
 	}
 	if n := counts.Get("stripe", machine.Uncertain); n > 0 && w.plan.Order == machine.StopTheLine {
-		return fmt.Sprintf("%d items wait for the steward, who may open them again", n)
+		return fmt.Errorf("%d items wait for the steward, who may open them again", n)
 	}
 	for _, r := range w.relays {
-		if err := r.ask(func(p *process.Relay) error { return p.Ended() }); err != nil {
+		if err := r.ask((*process.Relay).Ended); err != nil {
 			w.fail("relay %d: %w", r.index, err)
-			return ""
+			return nil
 		}
 	}
-	for _, r := range w.relays {
-		if r.streams(ctx) {
-			return w.miscounted(ctx, r, counts)
-		}
+	if r := w.streamer(ctx); r != nil {
+		return w.miscounted(ctx, r, counts)
 	}
-	return "nobody streams"
+	return errors.New("nobody streams")
 }
 
 func (w *world) count(ctx context.Context) (machine.Counts, error) {
@@ -147,43 +136,32 @@ func (w *world) count(ctx context.Context) (machine.Counts, error) {
 }
 
 // miscounted returns how the gauges of the streaming relay, or the checkpoint, differ from a count.
-func (w *world) miscounted(ctx context.Context, r *relay, counts machine.Counts) string {
+func (w *world) miscounted(ctx context.Context, r *relay, counts machine.Counts) error {
 	for _, state := range machine.States {
 		n, err := r.metric(ctx, "weir_items", `exporter="stripe",state="`+string(state)+`"`)
 		if want := counts.Get("stripe", state); err != nil || int64(n) != want {
-			return fmt.Sprintf("the gauge of relay %d has %v items %s, and there are %d (%v)", r.index, n, state, want, err)
+			return fmt.Errorf("the gauge of relay %d has %v items %s, and there are %d (%v)", r.index, n, state, want, err)
 		}
 	}
-	var text string
+	var stored map[string]map[machine.State]int64
 	var inexact bool
-	err := w.db().QueryRow(ctx, `SELECT counts::text, inexact FROM weir.checkpoints WHERE slot = $1`, w.slot()).Scan(&text, &inexact)
+	err := w.db().QueryRow(ctx, `SELECT counts, inexact FROM weir.checkpoints WHERE slot = $1`, w.slot()).Scan(&stored, &inexact)
 	if err != nil {
-		return fmt.Sprintf("the checkpoint: %v", err)
+		return fmt.Errorf("the checkpoint: %w", err)
 	}
-	var nested map[string]map[machine.State]int64
-	if err := json.Unmarshal([]byte(text), &nested); err != nil {
-		return fmt.Sprintf("the checkpoint: %v", err)
+	if inexact || !maps.EqualFunc(stored, counts.Nested(), maps.Equal) {
+		return fmt.Errorf("the checkpoint has %v (inexact: %v), and there are %v", stored, inexact, counts.Nested())
 	}
-	if inexact || !maps.EqualFunc(nested, counts.Nested(), maps.Equal) {
-		return fmt.Sprintf("the checkpoint has %s (inexact: %v), and there are %v", text, inexact, counts.Nested())
-	}
-	return ""
+	return nil
 }
 
 // watch keeps checking that the server was never told a position that the checkpoint doesn't have. It reads the slot
 // before the row, which only moves forward, so both values were true at one moment. It ignores a slot that doesn't
 // stream yet: its first count is still to be written.
 func (w *world) watch(ctx context.Context) {
-	tick := time.NewTicker(15 * time.Millisecond)
-	defer tick.Stop()
 	looks := 0
-	for {
-		select {
-		case <-ctx.Done():
-			w.journal.note("the slot was compared with the checkpoint %d times", looks)
-			return
-		case <-tick.C:
-		}
+	defer func() { w.journal.note("the slot was compared with the checkpoint %d times", looks) }()
+	for ticks := time.Tick(15 * time.Millisecond); ctx.Err() == nil; <-ticks {
 		confirmed, ok := w.position(ctx, `
 SELECT s.confirmed_flush_lsn::text
   FROM pg_replication_slots s

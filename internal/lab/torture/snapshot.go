@@ -9,12 +9,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
-// skipIDs makes the ids those of a table that is in use. Lanes keep no bookmarks among the first few hundred.
-func (w *world) skipIDs(ctx context.Context) error {
-	_, err := w.db().Exec(ctx, `SELECT setval('weir.outbox_id_seq', 1000)`)
-	return err
-}
-
 // keepSnapshot keeps dead rows from being removed until ctx ends, as a long report does. If a strike ends its session,
 // it takes a new snapshot.
 func (w *world) keepSnapshot(ctx context.Context) {

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // tick is what the stopwatch counts for one pause of that length and one query, however long they take.
@@ -20,19 +20,12 @@ type stopwatch struct {
 }
 
 // startStopwatch lets the world's stopwatch run until stop is called.
-func (w *world) startStopwatch(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
-		for wait.For(ctx, tick) == nil {
-			_, _ = w.db().Exec(ctx, `SELECT 1`) // a strike may have stopped the server
-			w.stopwatch.tick(time.Now())
-		}
+func (w *world) startStopwatch(ctx context.Context) (stop func() error) {
+	return script.Repeat(ctx, tick, tick, func() error {
+		_, _ = w.db().Exec(ctx, `SELECT 1`) // a strike may have stopped the server
+		w.stopwatch.tick(time.Now())
+		return nil
 	})
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 func (s *stopwatch) tick(at time.Time) {
@@ -52,3 +45,8 @@ func (s *stopwatch) between(from, to time.Time) time.Duration {
 
 // since returns the time from a moment until now.
 func (s *stopwatch) since(from time.Time) time.Duration { return s.between(from, time.Now()) }
+
+// past returns a function that reports whether more than d has passed since a moment.
+func (s *stopwatch) past(from time.Time, d time.Duration) func() bool {
+	return func() bool { return s.since(from) > d }
+}

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
-
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
@@ -31,6 +30,8 @@ func (w *world) strikes(ctx context.Context, track []Strike) {
 
 func (w *world) strike(ctx context.Context, s Strike) error {
 	r := w.relays[s.Relay]
+	both := []proxy.Direction{proxy.ToServer, proxy.ToClient}
+	hold, swallow, limit := proxy.Harm{Hold: true}, proxy.Harm{Swallow: true}, proxy.Harm{Limit: s.N}
 	strikes := map[string]func() error{
 		"kill":               func() error { return w.again(ctx, r, s.For/4, r.kill) },
 		"stop":               func() error { return w.again(ctx, r, s.For/4, r.stop) },
@@ -55,42 +56,32 @@ func (w *world) strike(ctx context.Context, s Strike) error {
 		"terminate-walsender": func() error { return w.terminate(ctx, "walsender") },
 		"cut-pool":            func() error { return cut(ctx, r.pool, s.For) },
 		"cut-stream":          func() error { return cut(ctx, r.stream, s.For) },
-		"hold-pool": func() error {
-			return during(ctx, r.pool, s.For, proxy.Harm{Hold: true}, proxy.ToServer, proxy.ToClient)
-		},
-		"hold-stream": func() error {
-			return during(ctx, r.stream, s.For, proxy.Harm{Hold: true}, proxy.ToServer, proxy.ToClient)
-		},
-		"swallow-pool": func() error {
-			return forgotten(ctx, r.pool, s.For, proxy.Harm{Swallow: true}, proxy.ToServer, proxy.ToClient)
-		},
-		"swallow-stream": func() error {
-			return forgotten(ctx, r.stream, s.For, proxy.Harm{Swallow: true}, proxy.ToServer, proxy.ToClient)
-		},
-		"half-pool":          func() error { return forgotten(ctx, r.pool, s.For, proxy.Harm{Swallow: true}, proxy.ToClient) },
-		"half-stream":        func() error { return forgotten(ctx, r.stream, s.For, proxy.Harm{Swallow: true}, proxy.ToServer) },
-		"cut-message-pool":   func() error { return forgotten(ctx, r.pool, s.For, proxy.Harm{Limit: s.N}, proxy.ToClient) },
-		"cut-message-stream": func() error { return forgotten(ctx, r.stream, s.For, proxy.Harm{Limit: s.N}, proxy.ToClient) },
-		"delay": func() error {
-			return during(ctx, r.pool, s.For, proxy.Harm{Delay: s.For / 20}, proxy.ToServer, proxy.ToClient)
-		},
-		"drop-slot":        func() error { return w.dropSlot(ctx) },
-		"steal-slot":       func() error { return w.stealSlot(ctx, s.For*2) },
-		"lose-slot":        func() error { return w.loseSlot(ctx) },
-		"late-visibility":  func() error { return w.lateVisibility(ctx, s.For) },
-		"long-transaction": func() error { return w.longTransaction(ctx, s.For*2) },
-		"bulk-write":       func() error { return w.bulkWrite(ctx, 50*s.N) },
-		"kill-in-cut":      func() error { return w.killInCut(ctx, s.N%len(cutSteps)) },
-		"flush":            func() error { return w.flush(ctx) },
-		"trim":             func() error { return w.trim(ctx) },
-		"requeue":          func() error { return w.requeue(ctx) },
-		"abandon":          func() error { return w.abandon(ctx) },
-		"recover":          func() error { return w.recover(ctx, s, false) },
-		"recover-by-proof": func() error { return w.recover(ctx, s, true) },
-		"hold":             func() error { return w.hold(ctx) },
-		"mend":             func() error { return w.part(ctx) },
-		"next-day":         func() error { return w.nextDay(ctx) },
-		copyDatabase:       func() error { return w.copy(ctx) },
+		"hold-pool":           func() error { return during(ctx, r.pool, s.For, hold, both...) },
+		"hold-stream":         func() error { return during(ctx, r.stream, s.For, hold, both...) },
+		"swallow-pool":        func() error { return forgotten(ctx, r.pool, s.For, swallow, both...) },
+		"swallow-stream":      func() error { return forgotten(ctx, r.stream, s.For, swallow, both...) },
+		"half-pool":           func() error { return forgotten(ctx, r.pool, s.For, swallow, proxy.ToClient) },
+		"half-stream":         func() error { return forgotten(ctx, r.stream, s.For, swallow, proxy.ToServer) },
+		"cut-message-pool":    func() error { return forgotten(ctx, r.pool, s.For, limit, proxy.ToClient) },
+		"cut-message-stream":  func() error { return forgotten(ctx, r.stream, s.For, limit, proxy.ToClient) },
+		"delay":               func() error { return during(ctx, r.pool, s.For, proxy.Harm{Delay: s.For / 20}, both...) },
+		"drop-slot":           func() error { return w.dropSlot(ctx) },
+		"steal-slot":          func() error { return w.stealSlot(ctx, s.For*2) },
+		"lose-slot":           func() error { return w.loseSlot(ctx) },
+		"late-visibility":     func() error { return w.lateVisibility(ctx, s.For) },
+		"long-transaction":    func() error { return w.longTransaction(ctx, s.For*2) },
+		"bulk-write":          func() error { return w.bulkWrite(ctx, 50*s.N) },
+		"kill-in-cut":         func() error { return w.killInCut(ctx, s.N%len(cutSteps)) },
+		"flush":               func() error { return w.flush(ctx) },
+		"trim":                func() error { return w.trim(ctx) },
+		"requeue":             func() error { return w.requeue(ctx) },
+		"abandon":             func() error { return w.abandon(ctx) },
+		"recover":             func() error { return w.recover(ctx, s, false) },
+		"recover-by-proof":    func() error { return w.recover(ctx, s, true) },
+		"hold":                func() error { return w.hold(ctx) },
+		"mend":                func() error { return w.part(ctx) },
+		"next-day":            func() error { return w.nextDay(ctx) },
+		copyDatabase:          func() error { return w.copy(ctx) },
 
 		// These belong to plans with a blow.
 		"freeze-long":  func() error { return w.freezeLong(r, time.Duration(s.N)*longLease/3200) },

@@ -12,18 +12,13 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/proxy"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
 // again is a strike of make torture: it stops a relay, and starts it after a while.
 func (w *world) again(ctx context.Context, r *relay, after time.Duration, end func() error) error {
-	if err := end(); err != nil {
-		return err
-	}
-	if err := wait.For(ctx, after); err != nil {
-		return err
-	}
-	return r.start()
+	return script.InTurn(end, func() error { return wait.For(ctx, after) }, r.start)
 }
 
 // freeze freezes a relay for a while.
@@ -42,16 +37,11 @@ func (w *world) freezeHolder(ctx context.Context) error {
 	if len(w.relays) < 2 {
 		return fmt.Errorf("%w: there is no other relay to claim it", errMissed)
 	}
-	it, off, err := w.expose(ctx, fault.Action{Kind: fault.Delay, When: fault.After, Delay: callTimeout / 2})
+	it, r, off, err := w.expose(ctx, fault.Action{Kind: fault.Delay, When: fault.After, Delay: callTimeout / 2}, false)
 	defer off()
 	if err != nil {
 		return err
 	}
-	c, err := w.caught(ctx, it, func(call) bool { return true })
-	if err != nil {
-		return err
-	}
-	r := w.relays[c.relay]
 	before, errBefore := r.metric(ctx, "weir_stale_writes_total", "")
 	incarnation := r.now()
 	sent, err := r.signal(syscall.SIGSTOP)
@@ -138,13 +128,18 @@ func (w *world) fault(it Item, action fault.Action, n int) (off func(), err erro
 	return func() { w.provider.RemoveFault(id) }, err
 }
 
-// expose enqueues an item whose first call meets a fault.
-func (w *world) expose(ctx context.Context, action fault.Action) (it Item, off func(), err error) {
+// expose enqueues an item whose first call meets a fault, and returns the relay that makes it. With billed, it also waits
+// until the call has taken effect.
+func (w *world) expose(ctx context.Context, action fault.Action, billed bool) (it Item, r *relay, off func(), err error) {
 	it = w.aim()
-	if off, err = w.fault(it, action, 1); err == nil {
-		_, err = w.enqueueOne(ctx, it)
+	if off, err = w.fault(it, action, 1); err != nil {
+		return it, nil, off, err
 	}
-	return it, off, err
+	if _, err = w.enqueueOne(ctx, it); err != nil {
+		return it, nil, off, err
+	}
+	c, err := w.caught(ctx, it, func(call) bool { return !billed || w.billed(it) })
+	return it, w.relays[c.relay], off, err
 }
 
 // caught waits for a call of an item for which is returns true.
@@ -229,35 +224,22 @@ func ownerIndex(owner string) int {
 
 // killAtCall kills a relay whose request has arrived but has no response yet, before or after the request takes effect.
 func (w *world) killAtCall(ctx context.Context, when fault.When) error {
-	it, off, err := w.expose(ctx, fault.Action{Kind: fault.Hang, When: when})
+	_, r, off, err := w.expose(ctx, fault.Action{Kind: fault.Hang, When: when}, when != fault.Before)
 	defer off()
 	if err != nil {
 		return err
 	}
-	c, err := w.caught(ctx, it, func(call) bool {
-		entry, _ := w.provider.Entry(it.identifier())
-		return when == fault.Before || entry.Billed > 0
-	})
-	if err != nil {
-		return err
-	}
-	r := w.relays[c.relay]
 	return w.again(ctx, r, 20*time.Millisecond, r.kill)
 }
 
 // killAtSettle kills a relay that has its response: before its settle reaches the server, or once the settle has
 // committed and before the relay knows it.
 func (w *world) killAtSettle(ctx context.Context, d proxy.Direction) error {
-	it, off, err := w.expose(ctx, fault.Action{Kind: fault.Delay, Delay: 60 * time.Millisecond})
+	it, r, off, err := w.expose(ctx, fault.Action{Kind: fault.Delay, Delay: 60 * time.Millisecond}, false)
 	defer off()
 	if err != nil {
 		return err
 	}
-	c, err := w.caught(ctx, it, func(call) bool { return true })
-	if err != nil {
-		return err
-	}
-	r := w.relays[c.relay]
 	if d == proxy.ToServer {
 		defer r.pool.Put(proxy.Harm{Hold: true}, d)()
 		if _, err := w.caught(ctx, it, func(c call) bool { return !c.ended.IsZero() }); err != nil {
@@ -278,26 +260,20 @@ func (w *world) killAtSettle(ctx context.Context, d proxy.Direction) error {
 // killBeforeStatus kills the streaming relay after the checkpoint was written and before the server has received the
 // position.
 func (w *world) killBeforeStatus(ctx context.Context) error {
-	for _, r := range w.relays {
-		if !r.streams(ctx) {
-			continue
-		}
-		defer r.stream.Put(proxy.Harm{Hold: true}, proxy.ToServer)()
-		lsn, err := w.enqueueOne(ctx, w.aim())
-		if err != nil {
-			return err
-		}
-		err = until(ctx, func(ctx context.Context) bool {
-			var written bool
-			err := w.db().QueryRow(ctx, `SELECT lsn >= $2::text::pg_lsn FROM weir.checkpoints WHERE slot = $1`, w.slot(), lsn).Scan(&written)
-			return err == nil && written
-		})
-		if err != nil {
-			return err
-		}
-		return w.again(ctx, r, 20*time.Millisecond, r.kill)
+	r := w.streamer(ctx)
+	if r == nil {
+		return fmt.Errorf("%w: nobody streams", errMissed)
 	}
-	return fmt.Errorf("%w: nobody streams", errMissed)
+	defer r.stream.Put(proxy.Harm{Hold: true}, proxy.ToServer)()
+	lsn, err := w.enqueueOne(ctx, w.aim())
+	if err != nil {
+		return err
+	}
+	const written = `SELECT lsn >= $2::text::pg_lsn FROM weir.checkpoints WHERE slot = $1`
+	if err := w.untilTrue(ctx, written, w.slot(), lsn); err != nil {
+		return err
+	}
+	return w.again(ctx, r, 20*time.Millisecond, r.kill)
 }
 
 // freezeLong freezes a relay, maybe for longer than its lease. The run continues meanwhile.

@@ -24,28 +24,18 @@ func (w *world) killInCut(ctx context.Context, step int) error {
 				return err
 			}
 		}
-		err := until(ctx, func(ctx context.Context) (waits bool) {
-			// Not in tx: a transaction sees the sessions as they were at its first look.
-			err := w.db().QueryRow(ctx, `
+		// Not in tx: a transaction sees the sessions as they were at its first look.
+		err := w.untilTrue(ctx, `
 SELECT EXISTS (SELECT FROM pg_locks l JOIN pg_stat_activity a USING (pid)
                 WHERE NOT l.granted AND a.datname = current_database() AND a.usename = $1
-                  AND l.relation IN ('weir.usage'::regclass, 'weir.windows'::regclass, 'weir.outbox'::regclass, 'weir.cursors'::regclass))`, relayRole).Scan(&waits)
-			return err == nil && waits
-		})
+                  AND l.relation IN ('weir.usage'::regclass, 'weir.windows'::regclass, 'weir.outbox'::regclass, 'weir.cursors'::regclass))`, relayRole)
 		if err != nil {
 			return err
 		}
-		for _, r := range w.relays {
-			if err := r.kill(); err != nil {
-				return err
-			}
-		}
-		return nil
+		return each(w.relays, (*relay).kill)
 	})
-	for _, r := range w.relays {
-		if err := r.start(); err != nil {
-			return err
-		}
+	if err := each(w.relays, (*relay).start); err != nil {
+		return err
 	}
 	return unlessDown(err)
 }

@@ -179,21 +179,17 @@ func newTruth() *truth {
 	return &truth{committed: map[string]Item{}, undone: map[string]Item{}, removed: map[string]Item{}}
 }
 
-// commit records what was committed.
-func (t *truth) commit(items []Item) {
+// note records what was committed or rolled back.
+func (t *truth) note(items []Item, outcome judge.Outcome) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, it := range items {
-		t.committed[it.identifier()] = it
-	}
-}
-
-// undo records what was rolled back.
-func (t *truth) undo(items []Item) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, it := range items {
-		t.undone[it.identifier()] = it
+		switch outcome {
+		case judge.Committed:
+			t.committed[it.identifier()] = it
+		case judge.RolledBack:
+			t.undone[it.identifier()] = it
+		}
 	}
 }
 

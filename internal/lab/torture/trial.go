@@ -4,32 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
 // flow commits items of a few customers until stop is called.
 func (w *world) flow(ctx context.Context) (stop func() error) {
-	var over atomic.Bool // a cancelled commit would have an unknown outcome
-	var producer sync.WaitGroup
-	var err error
-	producer.Go(func() {
-		for err == nil && !over.Load() {
-			err = w.commit(ctx, &Transaction{Items: w.aimAt("cus_steady", 4, 4)})
-			if err == nil {
-				err = wait.For(ctx, 100*time.Millisecond)
-			}
-		}
+	return script.Repeat(ctx, 0, 100*time.Millisecond, func() error {
+		return w.commit(ctx, &Transaction{Items: w.aimAt("cus_steady", 4, 4)})
 	})
-	return func() error {
-		over.Store(true)
-		producer.Wait()
-		return err
-	}
 }
 
 // aimAt returns n items, which go round so many customers whose names begin with prefix.
@@ -47,16 +33,8 @@ const trialPatience = 20 * time.Second
 
 // within waits until wrong returns nil. If that takes too long, it returns the last error.
 func within(ctx context.Context, d time.Duration, wrong func() error) error {
-	for deadline := time.Now().Add(d); ; {
-		late := time.Now().After(deadline)
-		err := wrong()
-		if err == nil {
-			return nil
-		}
-		if late || wait.For(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("after %v: %w", d, err)
-		}
-	}
+	err := script.Insist(ctx, 50*time.Millisecond, script.Past(time.Now().Add(d)), wrong)
+	return fetch.Wrap(fmt.Sprint("after ", d), err)
 }
 
 // atWork waits until the current processes of relays are in weir.relays, and some relay streams.
@@ -70,12 +48,10 @@ SELECT EXISTS (SELECT FROM weir.relays WHERE owner = $1) AND seen_at IS NOT NULL
 				return fmt.Errorf("relay %d is not at work (%v)", r.index, err)
 			}
 		}
-		for _, r := range w.relays {
-			if r.streams(ctx) {
-				return nil
-			}
+		if w.streamer(ctx) == nil {
+			return errors.New("nobody streams")
 		}
-		return errors.New("nobody streams")
+		return nil
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -43,49 +44,23 @@ const takeover = 2500 * time.Millisecond
 
 // nullStandby restarts production while a relay stands by whose lane accepts items without sending them.
 func (w *world) nullStandby(ctx context.Context) error {
-	if err := w.delivers(ctx, w.aimAt("cus_first", 1, 1)); err != nil {
-		return err
-	}
 	standby, production := w.relays[0], w.relays[1:]
-	if err := w.reconfigure(ctx, standby, laneConfig{null: true}); err != nil {
-		return err
-	}
-	for _, r := range production {
-		if err := r.stop(); err != nil {
-			return err
-		}
-	}
-	items := w.aimAt("cus_restart", 20, 20)
-	if err := w.commit(ctx, &Transaction{Items: items}); err != nil {
-		return err
-	}
-	if err := wait.For(ctx, takeover); err != nil {
-		return err
-	}
-	if err := w.are(ctx, items, machine.Pending); err != nil {
-		return err
-	}
-	for _, r := range production {
-		if err := r.start(); err != nil {
-			return err
-		}
-	}
-	if err := w.become(ctx, items, machine.Accepted); err != nil {
-		return err
-	}
-	return w.reconfigure(ctx, standby, w.lane)
+	first, items := w.aimAt("cus_first", 1, 1), w.aimAt("cus_restart", 20, 20)
+	return script.InTurn(
+		func() error { return w.delivers(ctx, first) },
+		func() error { return w.reconfigure(ctx, standby, laneConfig{null: true}) },
+		func() error { return each(production, (*relay).stop) },
+		func() error { return w.commit(ctx, &Transaction{Items: items}) },
+		func() error { return wait.For(ctx, takeover) },
+		func() error { return w.are(ctx, items, machine.Pending) },
+		func() error { return each(production, (*relay).start) },
+		func() error { return w.become(ctx, items, machine.Accepted) },
+		func() error { return w.reconfigure(ctx, standby, w.lane) },
+	)
 }
 
 // reconfigure restarts a relay with other settings for the lane, and waits until it is at work.
 func (w *world) reconfigure(ctx context.Context, r *relay, lane laneConfig) error {
-	if err := r.stop(); err != nil {
-		return err
-	}
-	if err := r.configure(lane); err != nil {
-		return err
-	}
-	if err := r.start(); err != nil {
-		return err
-	}
-	return w.atWork(ctx, r)
+	configure := func() error { return r.configure(lane) }
+	return script.InTurn(r.stop, configure, r.start, func() error { return w.atWork(ctx, r) })
 }

@@ -3,11 +3,7 @@ package torture
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -74,20 +70,8 @@ func (w *world) commitOld(ctx context.Context, items []Item) error {
 
 // billedLongAgo bills an item as another database's relay did, so long ago that its identifier is forgotten.
 func (s *provider) billedLongAgo(it Item) error {
-	form := url.Values{
-		"event_name": {it.Meter}, "identifier": {it.identifier()}, "timestamp": {fmt.Sprint(it.At.Unix())},
-		"payload[stripe_customer_id]": {it.Customer}, "payload[value]": {fmt.Sprint(it.Value)},
-	}
-	request := httptest.NewRequest(http.MethodPost, "/v1/billing/meter_events", strings.NewReader(form.Encode()))
-	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	request.Header.Set("Authorization", "Bearer "+s.plan.secretKey(s.plan.Relays))
-	response := httptest.NewRecorder()
-
 	defer s.pause()() // no relay's request may see the earlier time
 	s.Advance(-2 * s.plan.Horizon)
 	defer s.Advance(2 * s.plan.Horizon)
-	if s.Handler().ServeHTTP(response, request); response.Code != http.StatusOK {
-		return fmt.Errorf("harness: the original's request: %d %s", response.Code, response.Body)
-	}
-	return nil
+	return s.asOperator().Report(it.identifier(), it.Meter, it.Customer, it.Value, it.At)
 }

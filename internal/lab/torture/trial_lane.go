@@ -104,20 +104,18 @@ func (w *world) refusedOutcome(ctx context.Context) error {
 // doctorFails waits until weir doctor has a failure that contains all texts.
 func (w *world) doctorFails(ctx context.Context, texts ...string) error {
 	return within(ctx, trialPatience, func() error {
-		var findings []struct{ Level, What, Fix string }
-		if err := w.weir(ctx, &findings, "doctor", "--offline"); err != nil {
-			return err
+		failures, err := w.doctorsFailures(ctx, "--offline")
+		hasAll := func(f finding) bool {
+			return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(f.What+f.Fix, text) })
 		}
-		var failures []string
-		for _, f := range findings {
-			if f.Level != "fail" {
-				continue
-			}
-			if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(f.What+f.Fix, text) }) {
-				return nil
-			}
-			failures = append(failures, f.What)
+		if err != nil || slices.ContainsFunc(failures, hasAll) {
+			return err
 		}
 		return fmt.Errorf("no failure of weir doctor has %q: %q", texts, failures)
 	})
+}
+
+func (w *world) doctorsFailures(ctx context.Context, flags ...string) (all []finding, err error) {
+	err = w.weir(ctx, &all, append([]string{"doctor"}, flags...)...)
+	return slices.DeleteFunc(all, func(f finding) bool { return f.Level != "fail" }), err
 }

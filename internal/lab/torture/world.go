@@ -2,11 +2,13 @@ package torture
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,10 +19,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/proxy"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // world is the state of one run of make torture.
 type world struct {
+	cleanup   script.Cleanup
 	arena     *Arena
 	plan      *Plan
 	dir       string
@@ -77,6 +81,7 @@ func (w *world) open(ctx context.Context, pool *atomic.Pointer[pgxpool.Pool], ur
 	if err != nil {
 		return err
 	}
+	w.cleanup.DeferFunc(opened.Close)
 	if old := pool.Swap(opened); old != nil {
 		old.Close()
 	}
@@ -129,6 +134,30 @@ func (w *world) fail(format string, args ...any) {
 	w.faults = append(w.faults, err)
 }
 
+// failIf records an error as a finding, unless it is nil.
+func (w *world) failIf(err error) {
+	if err != nil {
+		w.fail("%w", err)
+	}
+}
+
+// none returns an error unless a query counts nothing. what follows the number there.
+func (w *world) none(ctx context.Context, what, sql string, args ...any) error {
+	var n int
+	if err := w.db().QueryRow(ctx, sql, args...).Scan(&n); err != nil || n > 0 {
+		return fmt.Errorf("%d %s (%v)", n, what, err)
+	}
+	return nil
+}
+
+// streamer returns the relay that reads the log, or nil.
+func (w *world) streamer(ctx context.Context) *relay {
+	if i := slices.IndexFunc(w.relays, func(r *relay) bool { return r.streams(ctx) }); i >= 0 {
+		return w.relays[i]
+	}
+	return nil
+}
+
 func (w *world) failed() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -151,39 +180,31 @@ func (j *journal) note(format string, args ...any) {
 	fmt.Fprintf(&j.text, "%s %7.3fs  %s\n", time.Now().UTC().Format("15:04:05.000"), time.Since(j.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-func (j *journal) write(path string) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return os.WriteFile(path, []byte(j.text.String()), 0o644)
-}
-
 // shown limits the items whose history is written.
 const shown = 50
 
 // report writes the evidence of a failure beside the relays' logs.
-func (w *world) report() error {
-	var b strings.Builder
+func (w *world) report() (err error) {
+	var faults, items strings.Builder
 	for _, fault := range w.faults {
-		fmt.Fprintln(&b, fault)
+		fmt.Fprintln(&faults, fault)
 	}
-	if err := os.WriteFile(filepath.Join(w.dir, "faults.txt"), []byte(b.String()), 0o644); err != nil {
-		return err
-	}
-	if err := w.journal.write(filepath.Join(w.dir, "timeline.txt")); err != nil {
-		return err
-	}
-	var items strings.Builder
 	if w.history != nil {
-		for _, id := range w.offenders(b.String()) {
+		for _, id := range w.offenders(faults.String()) {
 			for _, v := range w.history.rows[id] {
 				fmt.Fprintln(&items, v)
 			}
 		}
 	}
-	if err := os.WriteFile(filepath.Join(w.dir, "items.txt"), []byte(items.String()), 0o644); err != nil {
-		return err
+	w.journal.mu.Lock()
+	defer w.journal.mu.Unlock()
+	for name, text := range map[string]string{
+		"faults.txt": faults.String(), "timeline.txt": w.journal.text.String(),
+		"items.txt": items.String(), "postgres.log": w.arena.cluster.LogTail(),
+	} {
+		err = errors.Join(err, os.WriteFile(filepath.Join(w.dir, name), []byte(text), 0o644))
 	}
-	return os.WriteFile(filepath.Join(w.dir, "postgres.log"), []byte(w.arena.cluster.LogTail()), 0o644)
+	return err
 }
 
 var named = regexp.MustCompile(`item (\d+)[ :,]`)

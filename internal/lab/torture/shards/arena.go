@@ -2,11 +2,7 @@ package shards
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
@@ -32,72 +28,41 @@ type Options struct {
 
 // Arena is a clock and a stopped server with unused databases. Seeds run one after the other, on copies of that server.
 type Arena struct {
-	options  Options
-	folder   string // has the clock's file and weir's configuration
-	clock    *stage.Clock
-	template *postgres.Cluster
+	*stage.Server // its folder also has weir's configuration
+	options       Options
 }
 
 // Open creates the server that seeds copy.
-func Open(ctx context.Context, o Options) (*Arena, error) {
+func Open(ctx context.Context, o Options) (_ *Arena, err error) {
 	if o.Databases < 2 || o.Servers < 1 || o.Servers > o.Databases {
 		return nil, fmt.Errorf("%d databases on %d servers: use at least 2 databases, and at least one on each server", o.Databases, o.Servers)
 	}
-	folder, err := os.MkdirTemp("", "weir-shards-")
-	if err != nil {
-		return nil, err
-	}
-	a := &Arena{options: o, folder: folder, clock: &stage.Clock{File: filepath.Join(folder, "clock")}}
-	if err := a.prepare(ctx); err != nil {
-		return nil, errors.Join(err, a.Close())
-	}
-	return a, nil
-}
-
-// name returns the name of a database on its server.
-func (a *Arena) name(database int) string { return fmt.Sprint("app", database/a.options.Servers) }
-
-func (a *Arena) prepare(ctx context.Context) error {
-	env, err := a.clock.Environment()
-	if err != nil {
-		return err
-	}
-	// The server's account has to read the clock. The template is older than every seed.
-	if err := errors.Join(os.Chmod(a.folder, 0o755), a.clock.Jump(time.Date(2024, 12, 1, 0, 0, 0, 0, time.UTC))); err != nil {
-		return err
-	}
-	each := (a.options.Databases-1)/a.options.Servers + 1
-	a.template, err = postgres.Start(ctx, postgres.Options{NoFsync: true, SharedBuffers: "32MB", Env: env, Settings: map[string]string{
+	a := &Arena{options: o}
+	each := (o.Databases-1)/o.Servers + 1
+	a.Server, err = stage.Launch(ctx, postgres.Options{NoFsync: true, SharedBuffers: "32MB", Settings: map[string]string{
 		"autovacuum_naptime": "20d", "jit": "off", "checkpoint_timeout": "1d", "wal_keep_size": "256MB", "max_connections": fmt.Sprint(50 + 30*each),
 		"max_replication_slots": fmt.Sprint(5 + 2*each), "max_wal_senders": fmt.Sprint(5 + 3*each),
 		"wal_sender_timeout": "0", "wal_receiver_timeout": "0", "wal_retrieve_retry_interval": "100ms", // of the standby, since the clock jumps
 	}})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	first, admin := a.name(0), a.template.URL("postgres")
-	if err := stage.Execute(ctx, admin, "CREATE DATABASE "+first); err != nil {
-		return err
-	}
+	defer a.CloseIfFailed(&err)
 	schema := append([]string{
 		"CREATE TABLE public.receipts (id text PRIMARY KEY)",
 		"GRANT " + stage.RelayRole + " TO " + stage.OperatorRole, // weir usage move needs both
-	}, a.options.Schema...)
-	if err := stage.Migrate(ctx, a.options.Program, a.folder, a.template.URL(first), schema...); err != nil {
-		return err
+	}, o.Schema...)
+	if err := a.Migrate(ctx, o.Program, a.name(0), schema...); err != nil {
+		return nil, err
 	}
 	for i := 1; i < each; i++ {
-		if err := stage.Execute(ctx, admin, "CREATE DATABASE "+a.name(i*a.options.Servers)+" TEMPLATE "+first); err != nil {
-			return err
+		create := "CREATE DATABASE " + a.name(i*o.Servers) + " TEMPLATE " + a.name(0)
+		if err := stage.Execute(ctx, a.Cluster.URL("postgres"), create); err != nil {
+			return nil, err
 		}
 	}
-	return a.template.ShutDown()
+	return a, a.Cluster.ShutDown()
 }
 
-// Close removes the arena's files.
-func (a *Arena) Close() (err error) {
-	if a.template != nil {
-		err = a.template.Stop()
-	}
-	return errors.Join(err, os.RemoveAll(a.folder))
-}
+// name returns the name of a database on its server.
+func (a *Arena) name(database int) string { return fmt.Sprint("app", database/a.options.Servers) }

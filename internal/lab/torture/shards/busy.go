@@ -56,8 +56,8 @@ func (w *world) busySteps(ctx context.Context, from, to int) error {
 }
 
 func (w *world) busyStep(ctx context.Context, after time.Duration) error {
-	if at := w.begins(w.failover.act).Add(after); at.After(w.arena.clock.Now()) {
-		if err := w.arena.clock.Jump(at); err != nil {
+	if at := w.begins(w.failover.act).Add(after); at.After(w.arena.Clock.Now()) {
+		if err := w.arena.Clock.Jump(at); err != nil {
 			return err
 		}
 	}
@@ -71,12 +71,12 @@ func (w *world) busyStep(ctx context.Context, after time.Duration) error {
 			}
 		}
 	}
-	return insist(ctx, glance/2, func() error { return w.lacks(ctx, w.failover.server, unsentSQL, w.arena.clock.Now()) })
+	return insist(ctx, glance/2, func() error { return w.lacks(ctx, w.failover.server, unsentSQL, w.arena.Clock.Now()) })
 }
 
 // notPast returns a time, or the clock's if a slow machine has let that pass it.
 func (w *world) notPast(t time.Time) time.Time {
-	return slices.MaxFunc([]time.Time{t, w.arena.clock.Now()}, time.Time.Compare)
+	return slices.MaxFunc([]time.Time{t, w.arena.Clock.Now()}, time.Time.Compare)
 }
 
 // countBusiestHour notes the most items that a customer has on a meter in one hour.

@@ -42,7 +42,7 @@ func (w *world) takeDown(ctx context.Context, o outage) error {
 	if err := wait.For(ctx, o.lasts); err != nil {
 		return err
 	}
-	now := w.arena.clock.Now()
+	now := w.arena.Clock.Now()
 	for i, d := range w.databases {
 		if i == o.database || o.how == crashes && d.server == down.server {
 			continue

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -57,7 +56,7 @@ func (w *world) config(role string) string {
 	return text.String()
 }
 
-func (w *world) file(role string) string { return filepath.Join(w.arena.folder, role+".yaml") }
+func (w *world) file(role string) string { return filepath.Join(w.arena.Folder, role+".yaml") }
 
 // lessCollecting saves CPU time in processes that live for a short while.
 const lessCollecting = "GOGC=400"
@@ -75,7 +74,7 @@ func (w *world) startRelays() error {
 		if err := w.startRelay(i); err != nil {
 			return err
 		}
-		w.undo = append(w.undo, func() { _ = w.relays[i].Kill() }) // it may have ended
+		w.Defer(func() error { return w.relays[i].Kill() }) // the latest process
 	}
 	return nil
 }
@@ -84,7 +83,7 @@ func relayName(i int) string { return fmt.Sprintf("g%d%c", i/2, 'a'+i%2) }
 
 func (w *world) startRelay(i int) error {
 	started, err := process.Start(process.Options{
-		Program: w.arena.options.Program, Config: w.file(stage.RelayRole), Home: w.arena.folder, Log: output{w, relayName(i)},
+		Program: w.arena.options.Program, Config: w.file(stage.RelayRole), Home: w.arena.Folder, Log: output{w, relayName(i)},
 		Env: []string{lessCollecting, fmt.Sprint("WEIR_RELAY_GROUP=g", i/2)},
 	})
 	if err == nil {
@@ -109,8 +108,9 @@ func (w *world) command(ctx context.Context, role string, args ...string) (*answ
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	a := &answer{args: args, code: -1}
-	c := exec.CommandContext(ctx, w.arena.options.Program, append([]string{"--config", w.file(role)}, args...)...)
-	c.Env, c.Stdout, c.Stderr = []string{"HOME=" + w.arena.folder, "HTTPS_PROXY=http://127.0.0.1:1", lessCollecting}, &a.out, &a.errors
+	weir := process.Options{Program: w.arena.options.Program, Home: w.arena.Folder, Env: []string{lessCollecting}}
+	c := weir.Command(ctx, append([]string{"--config", w.file(role)}, args...)...)
+	c.Stdout, c.Stderr = &a.out, &a.errors
 	if err := c.Run(); c.ProcessState != nil {
 		a.code = c.ProcessState.ExitCode()
 	} else if ctx.Err() == nil {

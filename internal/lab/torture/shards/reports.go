@@ -129,7 +129,7 @@ HAVING count(*) > 0`
 // judgePacks lets days pass, since a seed's periods are too short for packing. Each database must then pack, and the
 // packed items must still add up to the provider's sums.
 func (w *world) judgePacks(ctx context.Context) error {
-	if err := w.jump(ctx, w.arena.clock.Now().Add(5*24*time.Hour)); err != nil {
+	if err := w.jump(ctx, w.arena.Clock.Now().Add(5*24*time.Hour)); err != nil {
 		return err
 	}
 	for group := range w.groups {

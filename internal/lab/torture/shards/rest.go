@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // glance is the time between two readings of a database's state.
@@ -72,7 +74,7 @@ func after(what string) deadline { return deadline{what, time.Now(), patience} }
 
 // everywhere waits until a check passes in all databases in a row.
 func (w *world) everywhere(ctx context.Context, by deadline, check func(database int) error) error {
-	err := insistUntil(ctx, by.since.Add(by.within), glance, func() error {
+	err := script.Insist(ctx, glance, script.Past(by.since.Add(by.within)), func() error {
 		for i := range w.databases {
 			if err := check(i); err != nil {
 				return err
@@ -96,7 +98,7 @@ func (w *world) rest(ctx context.Context, act int, by deadline) error {
 		}
 	}
 	return w.everywhere(ctx, by, func(i int) error {
-		if err := w.lacks(ctx, i, busySQL, w.arena.clock.Now(), excused); err != nil {
+		if err := w.lacks(ctx, i, busySQL, w.arena.Clock.Now(), excused); err != nil {
 			return errors.Join(err, w.moveStragglers(ctx, act, i))
 		}
 		return nil

@@ -21,7 +21,7 @@ func (a *Arena) Run(ctx context.Context, seed uint64) (Result, error) {
 	if err != nil || a.options.Keep {
 		w.explain(ctx, err)
 	}
-	w.close()
+	_ = w.Close() // the next start removes what is left
 	if err != nil || a.options.Keep {
 		path := filepath.Join(a.options.Dir, fmt.Sprintf("shards-%d-%d.txt", a.options.Databases, seed))
 		kept := errors.Join(os.MkdirAll(a.options.Dir, 0o755), os.WriteFile(path, w.journal.Bytes(), 0o644))
@@ -47,7 +47,7 @@ func (w *world) play(ctx context.Context) error {
 
 // begin starts everything.
 func (w *world) begin(ctx context.Context) error {
-	if err := errors.Join(w.startStripe(), w.arena.clock.Jump(w.begins(0).Add(-5*time.Minute)), w.startServers(ctx)); err != nil {
+	if err := errors.Join(w.startStripe(), w.arena.Clock.Jump(w.begins(0).Add(-5*time.Minute)), w.startServers(ctx)); err != nil {
 		return err
 	}
 	for _, t := range w.tenants {
@@ -65,7 +65,7 @@ func (w *world) begin(ctx context.Context) error {
 
 // jump sets the clock. It writes to each server's WAL, since a relay that streams waits by the machine's clock until that moves.
 func (w *world) jump(ctx context.Context, to time.Time) error {
-	if err := w.arena.clock.Jump(to); err != nil {
+	if err := w.arena.Clock.Jump(to); err != nil {
 		return err
 	}
 	w.note("the clock has jumped")
@@ -176,8 +176,8 @@ func (w *world) confirmed(ctx context.Context, limit time.Time) error {
 	}
 	return w.everywhere(ctx, by, func(i int) error {
 		err := w.lacks(ctx, i, unconfirmedSQL)
-		if next := w.arena.clock.Now().Add(step); err != nil && next.Before(limit) {
-			return errors.Join(err, w.arena.clock.Jump(next))
+		if next := w.arena.Clock.Now().Add(step); err != nil && next.Before(limit) {
+			return errors.Join(err, w.arena.Clock.Jump(next))
 		}
 		return err
 	})

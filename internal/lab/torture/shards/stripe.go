@@ -20,7 +20,7 @@ const cents = 100
 
 // startStripe starts the sandbox, and subscribes each tenant one period before its renewal.
 func (w *world) startStripe() error {
-	config := sandbox.Config{Clock: w.arena.clock.Now, Invoicing: sandbox.Invoicing{Grace: draftFor}}
+	config := sandbox.Config{Clock: w.arena.Clock.Now, Invoicing: sandbox.Invoicing{Grace: draftFor}}
 	config.Behaviour.SeparateRoutes = true
 	for _, meter := range meters {
 		formula := sum
@@ -29,30 +29,23 @@ func (w *world) startStripe() error {
 		}
 		config.Meters = append(config.Meters, sandbox.Meter{EventName: meter, Formula: formula})
 	}
-	w.arena.clock.Stop(w.renewal.Add(-period))
+	w.arena.Clock.Stop(w.renewal.Add(-period))
 	w.stripe, w.prices = stage.Stripe{Sandbox: sandbox.New(config)}, map[string]string{}
-	w.api = httptest.NewServer(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
-		response.Header().Set("Date", w.stripe.Now().UTC().Format(http.TimeFormat))
-		w.stripe.Handler().ServeHTTP(response, r)
-	}))
-	w.undo = append(w.undo, w.api.Close)
-	var made struct{ ID string }
+	w.api = httptest.NewServer(w.arena.Clock.Dated(w.stripe.Handler()))
+	w.DeferFunc(w.api.Close)
 	subscription := url.Values{}
 	for i, meter := range meters {
-		err := w.stripe.Call(http.MethodPost, "/v1/prices", url.Values{
-			"currency": {"usd"}, "unit_amount": {fmt.Sprint(cents)}, "product_data[name]": {meter},
-			"recurring[usage_type]": {"metered"}, "recurring[meter]": {"mtr_" + meter}, "recurring[interval]": {"day"},
-		}, &made)
+		price, err := w.stripe.Seller().AddPrice(meter, "mtr_"+meter, "day", cents)
 		if err != nil {
 			return err
 		}
-		w.prices[made.ID] = meter
-		subscription.Set(fmt.Sprintf("items[%d][price]", i), made.ID)
+		w.prices[price] = meter
+		subscription.Set(fmt.Sprintf("items[%d][price]", i), price)
 	}
 	for _, t := range slices.SortedStableFunc(slices.Values(w.tenants), func(a, b *tenant) int { return a.renews.Compare(b.renews) }) {
-		w.arena.clock.Stop(t.renews.Add(-period))
+		w.arena.Clock.Stop(t.renews.Add(-period))
 		subscription.Set("customer", t.customer)
-		if err := w.stripe.Call(http.MethodPost, "/v1/subscriptions", subscription, &made); err != nil {
+		if err := w.stripe.Call(http.MethodPost, "/v1/subscriptions", subscription, &struct{}{}); err != nil {
 			return err
 		}
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/internal/trial/proxy"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // world is a seed while it runs.
 type world struct {
 	*plan
+	script.Cleanup
 	arena   *Arena
 	stripe  stage.Stripe
 	api     *httptest.Server  // serves the sandbox to weir
@@ -32,7 +33,6 @@ type world struct {
 	doors   []*proxy.Proxy  // weir's way to each database
 	pools   []*pgxpool.Pool // the application's
 	relays  []relay
-	undo    []func() // what close does, last first
 
 	// writing is held for reading by each transaction of a producer, and for writing while they look for lost commits.
 	writing  sync.RWMutex
@@ -54,7 +54,7 @@ type relay struct {
 func (w *world) note(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	fmt.Fprintf(&w.journal, "== %s (%s) %s\n", stamp(w.arena.clock.Now()), time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+	fmt.Fprintf(&w.journal, "== %s (%s) %s\n", stamp(w.arena.Clock.Now()), time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.999999Z") }
@@ -90,9 +90,9 @@ func address(c *postgres.Cluster) string { return fmt.Sprint("127.0.0.1:", c.Por
 // startServers starts the primaries, the standby of the one that fails, and the ways to each database.
 func (w *world) startServers(ctx context.Context) error {
 	clone := func(settings map[string]string) (*postgres.Cluster, error) {
-		c, err := w.arena.template.Clone(ctx, settings)
+		c, err := w.arena.Cluster.Clone(ctx, settings)
 		if err == nil {
-			w.undo = append(w.undo, func() { _ = c.Stop() }) // the next start removes what is left
+			w.Defer(c.Stop)
 		}
 		return c, err
 	}
@@ -121,7 +121,8 @@ func (w *world) startServers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.doors, w.undo = append(w.doors, door), append(w.undo, door.Close)
+		w.doors = append(w.doors, door)
+		w.DeferFunc(door.Close)
 		config, err := pgxpool.ParseConfig(w.server(i).URL(w.arena.name(i)) + "&pool_max_conns=2")
 		if err != nil {
 			return err
@@ -131,16 +132,11 @@ func (w *world) startServers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.pools, w.undo = append(w.pools, pool), append(w.undo, pool.Close)
+		w.pools = append(w.pools, pool)
+		w.DeferFunc(pool.Close)
 	}
 	w.putAtDistance()
 	return nil
-}
-
-func (w *world) close() {
-	for i := len(w.undo) - 1; i >= 0; i-- {
-		w.undo[i]()
-	}
 }
 
 const (
@@ -150,18 +146,7 @@ const (
 
 // insist repeats a step until it succeeds, since its database may be down.
 func insist(ctx context.Context, every time.Duration, step func() error) error {
-	return insistUntil(ctx, time.Now().Add(patience), every, step)
-}
-
-func insistUntil(ctx context.Context, deadline time.Time, every time.Duration, step func() error) error {
-	return wait.Until(ctx, every, func() (bool, error) {
-		overdue := time.Now().After(deadline)
-		err := step()
-		if overdue {
-			return err == nil, err
-		}
-		return err == nil, nil
-	})
+	return script.Insist(ctx, every, script.Past(time.Now().Add(patience)), step)
 }
 
 // exec runs a statement of the application that may be repeated.

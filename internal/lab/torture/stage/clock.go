@@ -5,13 +5,17 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // Clock is the time of Postgres and the sandbox. weir's processes keep the machine's, which must decide nothing.
@@ -23,6 +27,29 @@ type Clock struct {
 	started time.Time // by the machine's clock; zero while the clock stands
 	slowsAt time.Time // by this clock; zero for never
 	inUse   byte      // which of the file's two settings
+}
+
+// NewClock returns a clock that begins at a time, and the variables that give it to a server. Its file is in a new folder,
+// which the cleanup removes.
+func NewClock(cleanup *script.Cleanup, at time.Time) (*Clock, []string, error) {
+	folder, err := cleanup.TempDir("weir-clock-")
+	if err != nil {
+		return nil, nil, err
+	}
+	c := &Clock{File: filepath.Join(folder, "clock")}
+	if err := errors.Join(os.Chmod(folder, 0o755), c.Jump(at)); err != nil { // the server's account has to read it
+		return nil, nil, err
+	}
+	env, err := c.Environment()
+	return c, env, err
+}
+
+// Dated gives a provider's responses the clock's time. Relays check their database's clock by it.
+func (c *Clock) Dated(provider http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Date", c.Now().UTC().Format(http.TimeFormat))
+		provider.ServeHTTP(w, r)
+	})
 }
 
 // slowdown is how many times slower the clock goes at the end of a step: see JumpFor.

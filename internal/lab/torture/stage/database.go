@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"os/exec"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // Each part has the role of docs/operate/roles.md, with the privileges of weir migrate roles.
@@ -15,19 +16,22 @@ const (
 	OperatorRole = "weir_operator"
 	StreamRole   = "weir_stream"
 
-	password = "simulation"
+	Password = "simulation"
 )
 
-// Migrate gives a database weir's schema, lets the roles log in, and then runs more statements. The program runs in home.
-func Migrate(ctx context.Context, program, home, database string, more ...string) error {
+// Migrate creates a database with weir's schema, lets the roles log in, and then runs more statements.
+func (s *Server) Migrate(ctx context.Context, program, name string, more ...string) error {
+	if err := Execute(ctx, s.Cluster.URL("postgres"), "CREATE DATABASE "+name); err != nil {
+		return err
+	}
+	database := s.Cluster.URL(name)
+	weir := process.Options{Program: program, Home: s.Folder, Env: []string{"WEIR_DATABASE_URL=" + database}}
 	for _, step := range []string{"up", "roles"} {
-		migrate := exec.CommandContext(ctx, program, "migrate", step)
-		migrate.Dir, migrate.Env = home, []string{"HOME=" + home, "WEIR_DATABASE_URL=" + database}
-		if out, err := migrate.CombinedOutput(); err != nil {
-			return fmt.Errorf("weir migrate %s: %w: %s", step, err, out)
+		if _, err := weir.Run(ctx, "migrate", step); err != nil {
+			return err
 		}
 	}
-	const login = " LOGIN PASSWORD '" + password + "'"
+	const login = " LOGIN PASSWORD '" + Password + "'"
 	return Execute(ctx, database, append([]string{
 		"ALTER ROLE " + RelayRole + login, "ALTER ROLE " + OperatorRole + login, "CREATE ROLE " + StreamRole + " REPLICATION" + login, "VACUUM FREEZE",
 	}, more...)...)
@@ -54,6 +58,6 @@ func As(role, database string) string {
 	if err != nil {
 		panic(err) // the cluster made it
 	}
-	u.User = url.UserPassword(role, password)
+	u.User = url.UserPassword(role, Password)
 	return u.String()
 }

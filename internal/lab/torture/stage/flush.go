@@ -12,7 +12,7 @@ import (
 func Flush(ctx context.Context, db *pgx.Conn, tenant string) error {
 	const queryCanceled = "57014"
 	_, err := db.Exec(ctx, `CALL weir.flush_usage($1, '-1 second')`, tenant)
-	if failure := (*pgconn.PgError)(nil); errors.As(err, &failure) && failure.Code == queryCanceled {
+	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && failure.Code == queryCanceled {
 		return nil
 	}
 	return err

@@ -1,11 +1,8 @@
 package stage
 
 import (
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
@@ -18,25 +15,12 @@ const Key = "sk_live_weir"
 // Stripe is the sandbox, as the application that sells subscriptions uses it.
 type Stripe struct{ *sandbox.Sandbox }
 
+// Seller returns the application's client.
+func (s Stripe) Seller() localhttp.Stripe { return localhttp.Stripe{Handler: s.Handler(), Key: Key} }
+
 // Call makes a request, and reads its response into result.
 func (s Stripe) Call(method, path string, form url.Values, result any) error {
-	query, body := "?"+form.Encode(), ""
-	if method == http.MethodPost {
-		query, body = "", form.Encode()
-	}
-	r, err := http.NewRequest(method, "http://127.0.0.1"+path+query, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	if method == http.MethodPost {
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	}
-	r.Header.Set("Authorization", "Bearer "+Key)
-	w := localhttp.Record(s.Handler(), r)
-	if w.Code != http.StatusOK {
-		return fmt.Errorf("%s %s: %d %s", method, path, w.Code, &w.Body)
-	}
-	return json.Unmarshal(w.Body.Bytes(), result)
+	return s.Seller().Call(method, path, form, result)
 }
 
 // Line is what a finalized invoice charges for a price and a period.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -94,10 +93,7 @@ func (w *world) play(ctx context.Context) (err error) {
 	} else {
 		w.provider = newStripe(w.plan, clock.Now)
 	}
-	api := httptest.NewServer(http.HandlerFunc(func(response http.ResponseWriter, r *http.Request) {
-		response.Header().Set("Date", clock.Now().UTC().Format(http.TimeFormat))
-		w.provider.ServeHTTP(response, r)
-	}))
+	api := httptest.NewServer(clock.Dated(w.provider))
 	defer api.Close()
 	if err := w.install(ctx, api.URL); err != nil {
 		return err

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // command runs weir, and returns its standard output and its CPU time.
@@ -24,10 +24,9 @@ func (w *world) command(ctx context.Context, args ...string) ([]byte, time.Durat
 func (w *world) commandWith(ctx context.Context, env []string, args ...string) ([]byte, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
-	c := exec.CommandContext(ctx, w.program, args...)
-	c.Dir = w.server.Folder
-	c.Env = []string{"HOME=" + c.Dir, "HTTPS_PROXY=http://127.0.0.1:1", "GOGC=off", "GOMAXPROCS=1"}
-	c.Env = append(c.Env, env...)
+	weir := process.Options{Program: w.program, Home: w.server.Folder, Env: append(env, "GOGC=off", "GOMAXPROCS=1")}
+	c := weir.Command(ctx, args...)
+	c.Dir = weir.Home
 	c.Stderr = &w.journal
 	kept := w.sessions[args[0]]
 	if kept != nil {
