@@ -32,12 +32,7 @@ func newRig(t *testing.T, d Destination) *rig {
 	}
 	t.Cleanup(p.Close)
 	r := &rig{Destination: d, proxy: p, sent: make(chan struct{}, 1)}
-	p.Gate(proxy.ToServer, func() {
-		select {
-		case r.sent <- struct{}{}:
-		default:
-		}
-	})
+	p.Gate(proxy.ToServer, func() { wait.Wake(r.sent) })
 	if r.Payload == nil {
 		r.Payload = func(n int) string { return fmt.Sprintf(`{"n": %d}`, n) }
 	}

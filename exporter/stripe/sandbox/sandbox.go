@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
 )
@@ -113,19 +114,17 @@ func (c *clock) now() time.Time { return c.base().Add(time.Duration(c.offset.Loa
 // Now returns the sandbox's time, which everything uses but Entry.FirstReceived and webhook signatures.
 func (s *Sandbox) Now() time.Time { return s.clock.now() }
 
-// wake makes Run check what is due.
-func (s *Sandbox) wake() {
-	select {
-	case s.woken <- struct{}{}:
-	default:
-	}
+// Advance moves the sandbox's clock forward, or back if d is negative.
+func (s *Sandbox) Advance(d time.Duration) {
+	s.clock.offset.Add(int64(d))
+	wait.Wake(s.woken)
 }
 
-// Advance moves the sandbox's clock forward, or back if d is negative.
-func (s *Sandbox) Advance(d time.Duration) { s.clock.offset.Add(int64(d)); s.wake() }
-
 // SetTime sets the sandbox's clock to t. It continues from there.
-func (s *Sandbox) SetTime(t time.Time) { s.clock.offset.Store(int64(t.Sub(s.clock.base()))); s.wake() }
+func (s *Sandbox) SetTime(t time.Time) {
+	s.clock.offset.Store(int64(t.Sub(s.clock.base())))
+	wait.Wake(s.woken)
+}
 
 // AddFault adds a rule after the existing ones, and returns its id.
 func (s *Sandbox) AddFault(r fault.Rule) (int, error) { return s.faults.Add(r) }

@@ -33,3 +33,11 @@ func Until(ctx context.Context, interval time.Duration, done func() (bool, error
 		}
 	}
 }
+
+// Wake ends somebody's wait on a channel with room for one value. It never blocks: a wake that is pending serves for both.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -55,10 +56,7 @@ func (d *Desk) Offer(job Job) error {
 	if !d.waiting.CompareAndSwap(nil, &job) {
 		return ErrNotRun
 	}
-	select {
-	case d.Offered <- struct{}{}:
-	default:
-	}
+	wait.Wake(d.Offered)
 	withdrawal := time.AfterFunc(patience, func() {
 		defer crash.End()
 		if d.waiting.CompareAndSwap(&job, nil) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/locks"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count/cadence"
@@ -197,13 +198,6 @@ func (c *Counter) judging(doubts <-chan struct{}) job.Job {
 	}
 }
 
-func (c *Counter) wakeRetention() {
-	select {
-	case c.cuts <- struct{}{}:
-	default:
-	}
-}
-
 // startSum adds up the large transactions that a cut has left out, unless that is under way.
 func (c *Counter) startSum(ctx context.Context) {
 	ids, addUp := c.rounds().NextSum()
@@ -220,10 +214,7 @@ func (c *Counter) startSum(ctx context.Context) {
 		} else {
 			c.log().Info("large transactions were added up beside the other usage", "transactions", ids)
 		}
-		select {
-		case c.summed <- struct{}{}:
-		default:
-		}
+		wait.Wake(c.summed)
 	})
 }
 

@@ -126,7 +126,7 @@ func (c *Counter) glance(ctx context.Context, position uint64) cadence.Step {
 			c.Prepare(ctx)
 		}
 		c.commits = seen.Commits
-		c.wakeRetention()
+		wait.Wake(c.cuts)
 		c.surveyIfDue(ctx)
 	}
 	return c.plan().Glanced(began, position, seen)
@@ -253,7 +253,7 @@ func (c *Counter) afterPass(ctx context.Context, done pass.Cut, err error, began
 	}
 	c.startSum(ctx)
 	if done.Rows > 0 || err == nil {
-		c.wakeRetention()
+		wait.Wake(c.cuts)
 	}
 	if !done.More {
 		c.surveyIfDue(ctx)

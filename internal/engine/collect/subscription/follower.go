@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/core/job"
 )
 
@@ -53,10 +54,7 @@ func (f *Follower) Recheck() {
 	if f.Failing.Load() {
 		return // an error for each row would fill the server's log
 	}
-	select {
-	case f.wakes <- struct{}{}:
-	default: // it will look anyway
-	}
+	wait.Wake(f.wakes)
 }
 
 // Run follows until ctx ends. position returns how far the server has written its log, or 0 if that isn't known.

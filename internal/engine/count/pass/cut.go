@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/emit"
 	"github.com/weir-relay/weir/internal/engine/count/store"
@@ -124,10 +125,7 @@ func (c *Cutter) Cut(ctx context.Context) (Cut, error) {
 // divide has the torn windows divided that a cut has met: beside the cuts while Counter.Run runs, and otherwise now.
 func (c *Cutter) divide(ctx context.Context, done *Cut) error {
 	if c.torn != nil {
-		select {
-		case c.torn <- struct{}{}:
-		default:
-		}
+		wait.Wake(c.torn)
 		return nil
 	}
 	divided, err := divide.Divider{DB: c.DB, Label: c.Label}.Run(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
@@ -23,9 +24,6 @@ func (c *Cutter) judge(ctx context.Context, done *Cut) error {
 		done.More = true
 		return Judge(ctx, c.DB)
 	}
-	select {
-	case c.doubts <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.doubts)
 	return nil
 }

@@ -144,10 +144,7 @@ func fulfil(ctx context.Context, tx pgx.Tx, a store.Aside, left chan<- struct{})
 	waits, err := fetch.Value[bool](ctx, tx, "flush",
 		`SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND edge IS NULL)`)
 	if waits {
-		select {
-		case left <- struct{}{}:
-		default:
-		}
+		wait.Wake(left)
 	}
 	return err
 }
