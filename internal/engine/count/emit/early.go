@@ -3,6 +3,7 @@ package emit
 import (
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
@@ -43,5 +44,5 @@ func (w *dueWindow) isEarly(now time.Time) bool { return w.nextAt.After(now) && 
 
 // tryAgain puts off a window that is early, but can't be billed now.
 func (w *dueWindow) tryAgain(now time.Time) postponement {
-	return postponement{place: w.place, nextAt: earlierOf(w.nextAt, now.Add(EarlyBelow)), earlyAt: now.Add(EarlyRetry)}
+	return postponement{place: w.place, nextAt: ledger.Earlier(w.nextAt, now.Add(EarlyBelow)), earlyAt: now.Add(EarlyRetry)}
 }

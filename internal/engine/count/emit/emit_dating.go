@@ -1,6 +1,10 @@
 package emit
 
-import "time"
+import (
+	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
+)
 
 // This file keeps one row from deciding when all usage of its window is billed. An item has the time of its latest usage,
 // with these exceptions:
@@ -50,23 +54,23 @@ func (w *dueWindow) awaitBeginning(now time.Time) postponement {
 	if w.isFarAhead(now) { // without earlyAt, a correction wakes it
 		return postponement{place: w.place, nextAt: w.from}
 	}
-	return postponement{place: w.place, nextAt: laterOf(w.nextAt, w.from), earlyAt: w.from}
+	return postponement{place: w.place, nextAt: ledger.Later(w.nextAt, w.from), earlyAt: w.from}
 }
 
 // itemStamp returns the timestamp of the window's next item.
 func (w *dueWindow) itemStamp(now time.Time) time.Time {
 	d := w.dating
 	if w.isSum() && w.hasBegun(now) {
-		d.usedAt = laterOf(d.usedAt, w.billedAt) // a correction goes where the items before it went
-		d.usedAt = earlierOf(d.usedAt, now)
+		d.usedAt = ledger.Later(d.usedAt, w.billedAt) // a correction goes where the items before it went
+		d.usedAt = ledger.Earlier(d.usedAt, now)
 	}
 	if w.aggregate == "unique" && w.hasRowFarAhead(now) && w.hasBegun(now) {
-		d.usedAt = laterOf(now, w.billedAt) // a key counts in its period, whenever it appears
+		d.usedAt = ledger.Later(now, w.billedAt) // a key counts in its period, whenever it appears
 	}
 	minute := now.Truncate(time.Minute)
 	usedBefore := w.firstAt.Before(minute) && w.line.begins.Before(minute)
 	if w.isFlushed && w.addsUp() && usedBefore {
-		d.usedAt = earlierOf(d.usedAt, minute.Add(-time.Second))
+		d.usedAt = ledger.Earlier(d.usedAt, minute.Add(-time.Second))
 	}
 	return d.stamp()
 }
@@ -81,7 +85,7 @@ func (w *dueWindow) hasBegun(now time.Time) bool {
 func (w *dueWindow) noteStamp(o *outcome, stamp, now time.Time) {
 	o.billedAt = stamp
 	if w.addsUp() && w.billedAt.Before(w.line.ends) {
-		o.billedAt = laterOf(stamp, w.billedAt)
+		o.billedAt = ledger.Later(stamp, w.billedAt)
 	}
 	datedBack := w.isSum() || w.aggregate == "unique" && w.hasRowFarAhead(now)
 	if datedBack && w.hasBegun(now) && w.firstAt.Truncate(time.Second).After(now) {

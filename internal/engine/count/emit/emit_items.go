@@ -9,6 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/machine"
 )
@@ -53,13 +54,13 @@ func (i *windowItem) isBackfill(c conditions) bool {
 func (i *windowItem) possibleSince(c conditions) time.Time {
 	w := i.window
 	if i.isBackfill(c) {
-		return earlierOf(w.firstAt, c.now.Add(-stripeForgets))
+		return ledger.Earlier(w.firstAt, c.now.Add(-stripeForgets))
 	}
 	if w.wasHeld { // the other copy may not have held it
-		return earlierOf(w.lastAt, w.nextAt)
+		return ledger.Earlier(w.lastAt, w.nextAt)
 	}
 	if !w.dueSince.IsZero() { // nor may its usage have gathered there
-		return earlierOf(w.dueSince, w.nextAt)
+		return ledger.Earlier(w.dueSince, w.nextAt)
 	}
 	return w.nextAt
 }

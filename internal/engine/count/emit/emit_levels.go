@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
@@ -76,7 +77,7 @@ func (w *dueWindow) replaceLevel(o *outcome, level decimal.Decimal, now time.Tim
 		return
 	}
 	if stamp.Equal(echoAt) && w.billedAt.Before(w.line.ends) { // this item is the echo, and not the window's latest level
-		o.billedAt = laterOf(stamp, w.billedAt)
+		o.billedAt = ledger.Later(stamp, w.billedAt)
 	}
 	repeated := stamp.Equal(w.billedAt) && level.Equal(w.emitted)
 	if stamp.After(echoAt) && !repeated { // the echo follows

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
 
@@ -98,7 +99,7 @@ func (w *dueWindow) rest(now time.Time) *outcome {
 	}
 	if w.movedAt.IsZero() && w.missedMove(now) {
 		// A window is named by the second in which it begins, so the next one begins in a later second.
-		o.movedAt = laterOf(w.lastAt.Add(time.Microsecond), w.from.Truncate(time.Second).Add(time.Second))
+		o.movedAt = ledger.Later(w.lastAt.Add(time.Microsecond), w.from.Truncate(time.Second).Add(time.Second))
 	}
 	return o
 }
@@ -111,7 +112,7 @@ func (w *dueWindow) missedMove(now time.Time) bool {
 	}
 	ends := w.line.ends
 	if !w.isPeak() && !w.to.IsZero() {
-		ends = earlierOf(ends, w.to)
+		ends = ledger.Earlier(ends, w.to)
 	}
 	return ends.After(now)
 }

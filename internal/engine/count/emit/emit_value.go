@@ -1,11 +1,11 @@
 package emit
 
 import (
-	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -25,7 +25,7 @@ func (w *dueWindow) digitsDue(now time.Time) time.Time {
 	if w.isFlushed || !w.isSum() {
 		return now
 	}
-	return laterOf(now, laterOf(w.nextAt, w.closesAt))
+	return ledger.Later(now, ledger.Later(w.nextAt, w.closesAt))
 }
 
 // hasOnlyDigits reports whether all that the window has to send lies beyond the 15 digits of what it has sent.
@@ -61,20 +61,16 @@ func (d dating) stamp() time.Time {
 
 	stamp := d.usedAt.Truncate(time.Second)
 	if hasSafeTime && d.isLevel {
-		stamp = earlierOf(stamp, lastSafe.Add(-59*time.Second))
+		stamp = ledger.Earlier(stamp, lastSafe.Add(-59*time.Second))
 	}
-	stamp = laterOf(stamp, d.previousAt.Add(time.Second))
+	stamp = ledger.Later(stamp, d.previousAt.Add(time.Second))
 	if hasSafeTime {
-		stamp = earlierOf(laterOf(stamp, firstSafe), lastSafe)
+		stamp = ledger.Earlier(ledger.Later(stamp, firstSafe), lastSafe)
 	} else {
-		stamp = earlierOf(stamp, d.line.ends.Add(-time.Second))
+		stamp = ledger.Earlier(stamp, d.line.ends.Add(-time.Second))
 	}
 	if d.unchanged && !d.echoAt.IsZero() {
-		stamp = earlierOf(stamp, d.echoAt)
+		stamp = ledger.Earlier(stamp, d.echoAt)
 	}
 	return stamp
 }
-
-func earlierOf(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
-
-func laterOf(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

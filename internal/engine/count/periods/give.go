@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 const (
@@ -48,7 +49,7 @@ func (r *round) giveAll(ctx context.Context) {
 			s.Listed = time.Time{}
 			r.again = true
 			if !followed.IsZero() {
-				s.Followed = earlier(s.Followed, *followed)
+				s.Followed = ledger.Earlier(s.Followed, *followed)
 			}
 		}
 		if taken[i] != nil || slices.Contains(mine.Gathered, d.Label) && (failed[i] != nil || mine.Listed.IsZero()) {

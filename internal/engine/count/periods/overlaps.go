@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -261,11 +262,11 @@ func overlapOf(items []runningItem, names map[string]Meter) (o Overlap, found bo
 		if newer := newcomers(same); newer != nil {
 			o.Doubled = append(o.Doubled, Doubled{Meter: name, Event: names[same[0].Meter].Event, Since: newer[0].Added, Newer: newer})
 		}
-		o.Since = earlier(o.Since, same[len(same)-2].Added).UTC()
+		o.Since = ledger.Earlier(o.Since, same[len(same)-2].Added).UTC()
 		for _, it := range same {
 			o.Subscriptions = append(o.Subscriptions, it.Subscription)
 			o.Prices = append(o.Prices, it.Price)
-			o.Ends = earlier(o.Ends, it.Ends).UTC()
+			o.Ends = ledger.Earlier(o.Ends, it.Ends).UTC()
 		}
 	}
 	slices.Sort(o.Prices)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 const (
@@ -52,7 +53,7 @@ func (r *round) spend(ctx context.Context) error {
 // read brings weir.periods up to date. Changes come first, since only they say when a price has changed.
 func (r *round) read(ctx context.Context) error {
 	s := r.state
-	previous := later(s.Followed, s.Listed)
+	previous := ledger.Later(s.Followed, s.Listed)
 	if s.Followed.IsZero() || r.now.Sub(previous) > remembered {
 		s.Listed, s.Missed = time.Time{}, cmp.Or(s.Missed, s.Followed)
 	}
@@ -61,7 +62,7 @@ func (r *round) read(ctx context.Context) error {
 		unread = r.follow(ctx)
 		if s.Blind = ""; errors.Is(unread, ErrDenied) {
 			s.Blind = unread.Error()
-			s.Followed = later(cmp.Or(s.Followed, r.now), r.now.Add(-forgotten)) // the key may get the permission
+			s.Followed = ledger.Later(cmp.Or(s.Followed, r.now), r.now.Add(-forgotten)) // the key may get the permission
 			unread = nil
 		}
 	}

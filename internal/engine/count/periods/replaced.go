@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -104,8 +105,8 @@ func (r *round) withOldPrices(ctx context.Context, found *Replaced, old []provid
 				found.Since = m.Until
 				found.Ends = ends
 			}
-			found.Ends = earlier(found.Ends, ends).UTC()
-			since[customer] = later(begins, m.Until)
+			found.Ends = ledger.Earlier(found.Ends, ends).UTC()
+			since[customer] = ledger.Later(begins, m.Until)
 			return nil
 		})
 		if err != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // span is a row of weir.periods: the time in which an item has one period and one price.
@@ -72,8 +74,8 @@ func (h history) after(s Subscription, fate string) []span {
 		case last == nil:
 			next.succeed(spans, s.At)
 		case it.Begins.After(last.Begins):
-			moveRenewal(spans, *last, earlier(last.Renews, it.Begins))
-			last.Ends = earlier(last.Ends, it.Begins)
+			moveRenewal(spans, *last, ledger.Earlier(last.Renews, it.Begins))
+			last.Ends = ledger.Earlier(last.Ends, it.Begins)
 		case it.Price == last.Price:
 			moveRenewal(spans, *last, it.Ends)
 			last.Ends = it.Ends
@@ -206,7 +208,3 @@ func (h *history) confirm(s Subscription, changes []Subscription, now time.Time)
 	h.spans, h.seenAt = spans, seenAt
 	return true
 }
-
-func earlier(times ...time.Time) time.Time { return slices.MinFunc(times, time.Time.Compare) }
-
-func later(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // This file finds the payers that the application has forgotten, whose usage would pass for free.
@@ -225,9 +226,7 @@ func (all namings) excuse(u *Unnamed, begins time.Time) bool {
 	if u.Ended != nil { // a tenant usually becomes free when it cancels
 		return n.Until.After(begins)
 	}
-	if n.Until.After(u.Since) {
-		u.Since = *n.Until
-	}
+	u.Since = ledger.Later(u.Since, *n.Until)
 	return !n.Freed && n.Until.After(begins)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // With Schedules, all that is known of a customer is one history, whose subscription is the customer's name. It has a span
@@ -197,13 +198,13 @@ func (h *history) schedule(customer string, items []Item, now time.Time, interva
 			spans[len(spans)-1].Fate = invoiced
 		}
 		if it.Ends.After(now) {
-			wait.Ends = earlier(cmp.Or(wait.Ends, it.Ends), it.Ends)
+			wait.Ends = ledger.Earlier(cmp.Or(wait.Ends, it.Ends), it.Ends)
 		}
 	}
 	if wait.Ends.IsZero() {
 		i := slices.IndexFunc(h.spans, func(s span) bool { return s.Item == "" })
 		if i >= 0 && !slices.ContainsFunc(h.spans, func(s span) bool { return s.Item != "" && s.Ends.After(h.seenAt) }) {
-			wait.Begins = earlier(h.spans[i].Begins, now)
+			wait.Begins = ledger.Earlier(h.spans[i].Begins, now)
 		}
 		wait.Ends = now.Add(min(max(now.Sub(wait.Begins), interval, time.Second), idleFor))
 	}
