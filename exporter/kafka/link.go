@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // link is one connection to a broker. The library opens it when it is needed, and logs in. It repeats no request that has
@@ -89,10 +90,7 @@ func (l *link) produce(ctx context.Context, request *kmsg.ProduceRequest, g guar
 			if err := g.hopeless(l.hasLeft()); err != nil {
 				giveUp(err)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(patience):
-			}
+			_ = wait.For(ctx, patience) // the loop notices the end of ctx
 		}
 	})
 	defer watch.Stop()

@@ -123,9 +123,7 @@ func (c Config) withDefaults() Config {
 	c.MaxCombinations = cmp.Or(c.MaxCombinations, 100)
 	c.Timeout = cmp.Or(c.Timeout, Defaults().Timeout)
 	c.RateLimitDelay = cmp.Or(c.RateLimitDelay, Defaults().RateLimitDelay)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.OnModeMismatch == nil {
 		c.OnModeMismatch = func(string) {}
 	}

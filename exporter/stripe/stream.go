@@ -1,6 +1,7 @@
 package stripe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -229,10 +230,7 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 	}
 	return e.ask(ctx, r, func(ctx context.Context) (ack, error) {
 		body := encode(batch)
-		url := e.cfg.StreamURL
-		if url == "" {
-			url = streamHost
-		}
+		url := cmp.Or(e.cfg.StreamURL, streamHost)
 		posted, err := newPost(ctx, url+streamPath, token, e.generations.batchKey(batch, body), body)
 		if err != nil {
 			return ack{}, err

@@ -37,10 +37,8 @@ func (p faulty) wait(w fault.When) {
 	if d <= 0 {
 		return
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-p.call.Request.Context().Done():
 	case <-p.closed:
 	}

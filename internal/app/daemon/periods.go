@@ -152,7 +152,7 @@ func (k *calendar) learn(ctx context.Context) (next time.Duration, failed error)
 				k.given = s.Given
 			}
 		}
-		failed = errors.Join(failed, divide.Recount(ctx, k.Pool, k.Settings.Usage.Keep))
+		failed = errors.Join(failed, divide.Recount(ctx, k.Pool))
 	}
 	return max(next, min(k.interval, time.Second)), failed
 }

@@ -120,7 +120,7 @@ func TestLateEdgesAreExplained(t *testing.T) {
 		w.send()
 		w.exec(`INSERT INTO weir.edges (tenant_key, at, kind) SELECT tenant_key, $1, $2 FROM weir.customers`,
 			begins.Add(edge), kind)
-		w.must(divide.Recount(t.Context(), w.pool, 0))
+		w.must(divide.Recount(t.Context(), w.pool))
 		w.sendInTime()
 		var lines []feeds.Line
 		want := []string{levels[0], levels[1], "stored 10 = 10", levels[2], "tokens 10 = 10", "tokens 10 = 10"}

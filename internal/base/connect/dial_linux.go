@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"strings"
 	"syscall"
 	"time"
@@ -19,9 +20,6 @@ func giveUp(after time.Duration) func(network, address string, c syscall.RawConn
 		err := c.Control(func(fd uintptr) {
 			failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(after.Milliseconds()))
 		})
-		if err != nil {
-			return err
-		}
-		return failed
+		return cmp.Or(err, failed)
 	}
 }

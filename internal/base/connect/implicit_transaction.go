@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // This file decides when a statement can go through a pooler without BEGIN, and when even without the settings.
@@ -19,7 +21,7 @@ func (s *server) implicitOpening(conn *pgx.Conn) string {
 }
 
 // wrongMode reports whether implicitOpening has found another isolation level, or a transaction that can't write.
-func wrongMode(err error) bool { return code(err) == "25001" }
+func wrongMode(err error) bool { return pgerr.State(err) == "25001" }
 
 const defaultsSQL = `
 SELECT pg_catalog.current_setting('transaction_isolation'),
@@ -35,7 +37,7 @@ func (s *server) checkDefaults(ctx context.Context, pg *pgconn.PgConn) error {
 		return nil
 	}
 	results, err := pg.Exec(ctx, defaultsSQL).ReadAll()
-	if err != nil && !hurried(ctx, err) && code(err) != "25P04" { // transaction_timeout
+	if err != nil && !hurried(ctx, err) && pgerr.State(err) != "25P04" { // transaction_timeout
 		return err
 	}
 	if err != nil || !s.areUsual(results[0].Rows[0]) {

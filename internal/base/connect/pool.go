@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
 // Pool is a pool of connections to the primary. Everything that it runs has weir's settings, even through a pooler:
@@ -132,7 +135,7 @@ func (p *Pool) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, er
 // a pooler's sessions have the role's own settings.
 func awake[T any](try func() (T, error)) (T, error) {
 	result, err := try()
-	for tries := 0; tries < patience && code(err) == "57P05"; tries++ {
+	for tries := 0; tries < patience && pgerr.State(err) == "57P05"; tries++ {
 		result, err = try()
 	}
 	return result, err
@@ -212,13 +215,8 @@ func begin(o pgx.TxOptions) string {
 	if o.BeginQuery != "" {
 		return o.BeginQuery
 	}
-	isolation, access := o.IsoLevel, o.AccessMode
-	if isolation == "" {
-		isolation = pgx.ReadCommitted
-	}
-	if access == "" {
-		access = pgx.ReadWrite
-	}
+	isolation := cmp.Or(o.IsoLevel, pgx.ReadCommitted)
+	access := cmp.Or(o.AccessMode, pgx.ReadWrite)
 	return strings.TrimSpace(fmt.Sprintf("begin isolation level %s %s %s", isolation, access, o.DeferrableMode))
 }
 

@@ -122,7 +122,7 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToke
 	version := major(pg.ParameterStatus("server_version"))
 	columns := []string{serverSQL, readOnlySourceSQL, other, settings(token.restoreName(s.more), version, other), mayMarkSQL}
 	results, err := insist(ctx, pg, "SELECT "+strings.Join(columns, ", ")+"; COMMIT")
-	if unknown := code(err) == "42704" || code(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
+	if unknown := pgerr.State(err) == "42704" || pgerr.State(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
 		return false, errUnknownKeyword
 	}
 	if err != nil {
@@ -194,7 +194,7 @@ func patiently(ctx context.Context, begin func() error) error {
 }
 
 func hurried(ctx context.Context, err error) bool {
-	return code(err) == "57014" && ctx.Err() == nil
+	return pgerr.State(err) == "57014" && ctx.Err() == nil
 }
 
 // patience is how often weir tries again if a role's own timeout strikes before weir has reset it.
@@ -206,7 +206,7 @@ var errHurried = errors.New("the role's own timeouts end the session")
 // persist connects, and tries again if a role's own timeout ends the session: some timeouts end more than the statement.
 func persist[C any](ctx context.Context, connect func() (C, error)) (C, error) {
 	conn, err := connect()
-	for tries := 0; tries < patience && (code(err) == "25P04" || code(err) == "57P05" || errors.Is(err, errHurried)) && ctx.Err() == nil; tries++ {
+	for tries := 0; tries < patience && (pgerr.State(err) == "25P04" || pgerr.State(err) == "57P05" || errors.Is(err, errHurried)) && ctx.Err() == nil; tries++ {
 		conn, err = connect()
 	}
 	return conn, err
@@ -219,14 +219,6 @@ func throughPooler[C any](ctx context.Context, connect func() (C, error)) (C, er
 		conn, err = persist(ctx, connect)
 	}
 	return conn, causeFirst(err)
-}
-
-// code returns the server's SQLSTATE, or "" if the error isn't the server's.
-func code(err error) string {
-	if told, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return told.Code
-	}
-	return ""
 }
 
 // onError reports whether a connection can be used after an error.
@@ -281,9 +273,8 @@ func causeFirst(err error) error {
 
 // remoteness ranks an attempt's error: the lowest is most likely the reason why none succeeded.
 func remoteness(err error) int {
-	var said *pgconn.PgError
 	switch {
-	case errors.As(err, &said):
+	case errors.As(err, new(*pgconn.PgError)):
 		return 0
 	case strings.Contains(err.Error(), ": tls error: "): // it has no type
 		return 2

@@ -45,7 +45,7 @@ func (r Result) One(columns ...any) error {
 			return nil, row.Scan(columns...)
 		})
 	}
-	return r.failure()
+	return Wrap(r.step, r.err)
 }
 
 // Each reads one row after the other into columns, and calls do for each.
@@ -53,7 +53,7 @@ func (r Result) Each(columns []any, do func() error) error {
 	if r.err == nil {
 		_, r.err = pgx.ForEachRow(r.rows, columns, do)
 	}
-	return r.failure()
+	return Wrap(r.step, r.err)
 }
 
 // Value returns the only column of the only row.
@@ -85,14 +85,7 @@ func Collect[T any](r Result, read pgx.RowToFunc[T]) (all []T, _ error) {
 	if r.err == nil {
 		all, r.err = pgx.CollectRows(r.rows, read)
 	}
-	return all, r.failure()
-}
-
-func (r Result) failure() error {
-	if r.err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", r.step, r.err)
+	return all, Wrap(r.step, r.err)
 }
 
 // Digest reads a column that has a SHA-256, such as an item's identity.

@@ -71,9 +71,9 @@ func Fix(err error) string {
 	if errors.As(err, &known) {
 		return known.Fix()
 	}
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
-		if _, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		if Connecting(err) {
 			return fill(unanswered(err), err)
 		}
 		return ""
@@ -154,10 +154,7 @@ func short(s string) string {
 }
 
 // Missing reports whether err is a missing privilege, not a policy that hides rows.
-func Missing(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && pg.Code == "42501" && pg.Routine != rowSecurity
-}
+func Missing(err error) bool { return Is(err, "42501") && !IsRowSecurity(err) }
 
 // replicaIdentity is the server's routine that fails if the log couldn't identify an updated row.
 const replicaIdentity = "CheckCmdReplicaIdentity"

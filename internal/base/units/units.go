@@ -41,12 +41,7 @@ func Bytes(n int64) string {
 }
 
 // Plural writes n with its noun.
-func Plural[N int | int64](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", Count(n), noun)
-}
+func Plural[N int | int64](n N, noun string) string { return Agreeing(n, noun, noun+"s") }
 
 // Agreeing writes a count with the words that agree with it.
 func Agreeing[N int | int64](n N, one, many string) string {

@@ -98,7 +98,7 @@ func Read(ctx context.Context, db machine.DB, settings Settings) (Lanes, error) 
 	for _, name := range declared {
 		all.declare(name)
 	}
-	if !mayReadMeters || !all.anyOnlyMessages() {
+	if !mayReadMeters || len(all.MessageLanes()) == 0 {
 		return all, nil
 	}
 	metered, err := fetch.Value[[]string](ctx, db, "read the lanes of the meters",
@@ -107,15 +107,6 @@ func Read(ctx context.Context, db machine.DB, settings Settings) (Lanes, error) 
 		all.addMeter(name)
 	}
 	return all, err
-}
-
-func (all Lanes) anyOnlyMessages() bool {
-	for _, l := range all {
-		if l.OnlyMessages() {
-			return true
-		}
-	}
-	return false
 }
 
 func (all Lanes) anyMetered() bool {

@@ -17,17 +17,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // DB is a pool of connections.
-type DB interface {
-	fetch.DB
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
-}
+type DB = fetch.Writer
 
 // table has a row for each key. row is the start of the INSERT of key $1, which is due after $2.
 type table struct{ name, key, row string }

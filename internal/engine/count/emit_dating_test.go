@@ -37,7 +37,7 @@ func (h *hurried) dated(want string) {
 func (h *hurried) edge(at string) {
 	h.Helper()
 	h.exec(`INSERT INTO weir.edges (tenant_key, at) VALUES ('a', ('2026-03-10 ' || $1 || 'Z')::timestamptz)`, at)
-	if err := divide.Recount(h.Context(), h.db, 0); err != nil {
+	if err := divide.Recount(h.Context(), h.db); err != nil {
 		h.Fatal(err)
 	}
 	cutAll(h.T, h.cutter)

@@ -128,7 +128,7 @@ func (f *fleet) play(steps ...string) {
 		case "count":
 			cutAll(f.t, &pass.Cutter{DB: f.get(w[1]).DB, Label: w[1]})
 		case "recount":
-			f.must(divide.Recount(ctx, f.get(w[1]).DB, 0))
+			f.must(divide.Recount(ctx, f.get(w[1]).DB))
 		case "periods": // the bill by periods that begin on the 15th
 			var items []string
 			for _, db := range f.dbs {

@@ -46,7 +46,7 @@ func TestPublishedUsageIsRounded(t *testing.T) {
 
 	db.Exec(t, `INSERT INTO weir.edges VALUES ('t', $1, 'period', '{sum,max,count}', '{"sum": "t", "max": "t", "count": "t"}')`,
 		hour.Add(30*time.Minute))
-	if err := divide.Recount(t.Context(), db.Pool(), 0); err != nil {
+	if err := divide.Recount(t.Context(), db.Pool()); err != nil {
 		t.Fatal(err)
 	}
 	is(totals, "count 2, count 2, max 1, max 1, sum 2, sum 2")

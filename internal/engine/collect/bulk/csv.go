@@ -113,8 +113,7 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 	one := csv.NewReader(r.buffer)
 	one.Comma, one.FieldsPerRecord = r.comma, -1
 	fields, err := one.Read()
-	var syntax *csv.ParseError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
 		return nil, fmt.Errorf("is not CSV: %w%s", syntax.Err, joined)
 	}
 	return fields, err

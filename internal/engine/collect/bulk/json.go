@@ -41,12 +41,8 @@ func (o *objects) row(line int, text []byte) row {
 // wrapped matches a list of objects, as an API returns its results under a key.
 var wrapped = regexp.MustCompile(`^\[\s*\{`)
 
-func (o *objects) add(name, value string, isString bool) error {
-	return o.addPath(name, value, isString)
-}
-
-// addPath adds a member. In its path, the dots within the keys of nested objects are ownDot.
-func (o *objects) addPath(path, value string, isString bool) error {
+// add adds a member. In its path, the dots within the keys of nested objects are ownDot.
+func (o *objects) add(path, value string, isString bool) error {
 	name := withDots(path)
 	if o.selector.reads(name) {
 		if err := o.keep(selected(name), value, isString); err != nil {
@@ -59,7 +55,7 @@ func (o *objects) addPath(path, value string, isString bool) error {
 	case nested && opened, nested && !isString && !o.lenient && errors.Is(err, errUnknown): // so that the error names paths
 		var members strict.Members
 		return members.Each([]byte(strings.TrimSpace(value)), func(inner, value string, isString bool) error {
-			return o.addPath(path+"."+strings.ReplaceAll(inner, ".", ownDot), value, isString)
+			return o.add(path+"."+strings.ReplaceAll(inner, ".", ownDot), value, isString)
 		})
 	case opened && !isString && value == "null":
 		return nil

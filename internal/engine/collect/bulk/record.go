@@ -81,9 +81,8 @@ const (
 // keysOf returns the names of an item's fields in JSON.
 func keysOf[T any]() []string {
 	var keys []string
-	t := reflect.TypeFor[T]()
-	for i := range t.NumField() {
-		key, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+	for field := range reflect.TypeFor[T]().Fields() {
+		key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		keys = append(keys, key)
 	}
 	return keys

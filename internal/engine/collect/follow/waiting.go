@@ -127,7 +127,6 @@ type Backlog struct {
 
 // Backlogs returns what the followed tables haven't billed. Tables whose usage isn't recorded at all come first.
 func (s Settings) Backlogs(ctx context.Context, db fetch.DB) ([]Backlog, error) {
-	const queryCanceled = "57014"
 	found, err := s.backlogs(ctx, db, mostRows)
 	if pgerr.Is(err, queryCanceled) && ctx.Err() == nil {
 		return s.backlogs(ctx, db, fewRows)

@@ -5,15 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // This file removes the ids of old events, by which repeated events are recognised.
-
-// Executor runs the statements of Forget, each in a transaction of its own: a pool.
-type Executor interface {
-	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
-}
 
 // page is how many events one statement of Forget removes: few enough to hold no lock for long.
 const page = 10_000
@@ -39,8 +34,8 @@ DELETE FROM weir.usage_events
 // Forget removes the ids of events that were recorded, and happened, longer than window ago, and returns how many. From
 // then on weir refuses events from before the window if they have an id.
 //
-// The first statement must have committed before an id is removed: weir.record_events() relies on it.
-func Forget(ctx context.Context, db Executor, window time.Duration) (n int64, err error) {
+// db must be a pool. The first statement must have committed before an id is removed: weir.record_events() relies on it.
+func Forget(ctx context.Context, db fetch.Writer, window time.Duration) (n int64, err error) {
 	if _, err := db.Exec(ctx, advanceSQL, window.Microseconds()); err != nil {
 		return 0, fmt.Errorf("forget events: %w", err)
 	}

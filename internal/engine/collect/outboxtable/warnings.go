@@ -245,46 +245,29 @@ func (e Entry) orderFix(facts tableFacts) string {
 // orderWarning reports whether a later insert may get a lower value of order_by, even if producers take turns.
 func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 	column := e.orderColumn()
-	serial := e.orderFix(facts)
+	w := Warning{Fix: e.orderFix(facts)}
 	switch {
 	case coarseTime.MatchString(facts.OrderType):
-		return Warning{
-			Text: fmt.Sprintf("%s is a %s, which can't tell quick transactions apart, so their rows may be sent out of order", column, facts.OrderType),
-			Fix:  serial,
-		}, true
+		w.Text = fmt.Sprintf("%s is a %s, which can't tell quick transactions apart, so their rows may be sent out of order", column, facts.OrderType)
 	case transactionStart.MatchString(facts.OrderDefault):
-		return Warning{
-			Text: fmt.Sprintf("%s is the time at which a transaction began, so the rows of two overlapping transactions may be sent out of order", column),
-			Fix:  serial,
-		}, true
+		w.Text = fmt.Sprintf("%s is the time at which a transaction began, so the rows of two overlapping transactions may be sent out of order", column)
 	case facts.OrderType == "uuid" && !strings.Contains(facts.OrderDefault, "v7("), randomDefault.MatchString(facts.OrderDefault):
-		return Warning{
-			Text: fmt.Sprintf("%s is random unless it is a UUID of version 7, so rows may be sent in any order", column),
-			Fix:  serial,
-		}, true
+		w.Text = fmt.Sprintf("%s is random unless it is a UUID of version 7, so rows may be sent in any order", column)
 	case facts.CachedSequence != "":
-		return Warning{
-			Text: fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column),
-			Fix:  fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence),
-		}, true
+		w.Text = fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column)
+		w.Fix = fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence)
 	case facts.Step > 1:
-		return Warning{
-			Text: fmt.Sprintf("%s counts in steps of %d. If each process of your application fills a step on its own, as "+
-				"Hibernate does, their rows may be sent out of order", facts.OrderSequence, facts.Step),
-			Fix: serial,
-		}, true
+		w.Text = fmt.Sprintf("%s counts in steps of %d. If each process of your application fills a step on its own, as "+
+			"Hibernate does, their rows may be sent out of order", facts.OrderSequence, facts.Step)
 	case facts.Undrawn:
-		return Warning{
-			Text: fmt.Sprintf("%s has had values that its sequence never gave. If your application chooses them, "+
-				"rows may be sent out of order", column),
-			Fix: "leave that column to its default; or " + serial,
-		}, true
+		w.Text = fmt.Sprintf("%s has had values that its sequence never gave. If your application chooses them, "+
+			"rows may be sent out of order", column)
+		w.Fix = "leave that column to its default; or " + w.Fix
 	case facts.Serial:
 		return Warning{}, false
+	default:
+		w.Text = fmt.Sprintf("order_by: %s isn't known to rise with each insert. If your application sets the value, "+
+			"as most ORMs do despite a default, rows may be sent out of order", e.OrderBy)
 	}
-	return Warning{
-		Text: fmt.Sprintf("order_by: %s isn't known to rise with each insert. If your application sets the value, "+
-			"as most ORMs do despite a default, rows may be sent out of order", e.OrderBy),
-		Fix: serial,
-	}, true
+	return w, true
 }

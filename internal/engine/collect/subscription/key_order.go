@@ -2,7 +2,8 @@ package subscription
 
 import (
 	"context"
-	"fmt"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
 // unorderedKeySQL finds the type of a view's key, if its items have an order and such keys don't rise. A default that
@@ -22,8 +23,6 @@ SELECT coalesce(min(format_type(k.atttypid, NULL)), '')
 // a source, and keys of that type don't rise with time. Otherwise it returns "". The rows of one cut become items in
 // the order of their keys, so such a key shuffles them.
 func UnorderedKey(ctx context.Context, db DB, name string) (kind string, err error) {
-	if err := queryRow(ctx, db, []any{&kind}, unorderedKeySQL, viewName(name)); err != nil {
-		return "", fmt.Errorf("read the view's key: %w", err)
-	}
-	return kind, nil
+	err = queryRow(ctx, db, []any{&kind}, unorderedKeySQL, viewName(name))
+	return kind, fetch.Wrap("read the view's key", err)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -100,13 +101,9 @@ func InOrder(lines string) string {
 
 // Pairs reads a map of two texts.
 func Pairs(ctx context.Context, db *pgxpool.Pool, sql string, args ...any) (map[string]string, error) {
-	rows, err := db.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, err
-	}
 	all := map[string]string{}
 	var key, value string
-	_, err = pgx.ForEachRow(rows, []any{&key, &value}, func() error {
+	err := fetch.Rows(ctx, db, "read pairs", sql, args...).Each([]any{&key, &value}, func() error {
 		if _, ok := all[key]; ok {
 			return fmt.Errorf("%s is there twice", key)
 		}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -46,8 +45,8 @@ var (
 )
 
 // Recount divides the windows that don't fit the edges which have changed since the last cut. Cuts do that too, so it
-// is only for a caller that goes on to read the windows. It ignores the duration.
-func Recount(ctx context.Context, db store.DB, _ time.Duration) error {
+// is only for a caller that goes on to read the windows.
+func Recount(ctx context.Context, db store.DB) error {
 	var changed bool
 	err := store.Reading(ctx, db, func(tx pgx.Tx) (err error) {
 		changed, err = fetch.Value[bool](ctx, tx, "look for late edges",

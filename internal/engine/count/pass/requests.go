@@ -2,10 +2,10 @@ package pass
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/engine/count/divide"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
@@ -38,8 +38,6 @@ func (p *pass) takeRequests(ctx context.Context, a store.Aside) error {
 	if err := p.tx.Await(ctx); err != nil {
 		return err
 	}
-	if _, err := p.tx.Exec(ctx, a.In(reopenSQL), locked); err != nil {
-		return fmt.Errorf("find the windows that a change affects: %w", err)
-	}
-	return nil
+	_, err := p.tx.Exec(ctx, a.In(reopenSQL), locked)
+	return fetch.Wrap("find the windows that a change affects", err)
 }

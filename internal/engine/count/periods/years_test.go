@@ -82,7 +82,7 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 	for range 8 { // prepared statements get their general plans
 		ok(first.Exec(t.Context(), `UPDATE weir.audits SET next_at = now()`))
 		ok(l.RunIfDue(t.Context()))
-		if err := divide.Recount(t.Context(), other, 7*24*time.Hour); err != nil {
+		if err := divide.Recount(t.Context(), other); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -112,7 +112,7 @@ func (w *world) bills(want string) {
 	for range 3 {
 		_, err := cutter.Cut(w.t.Context())
 		w.must(err)
-		w.must(divide.Recount(w.t.Context(), w.pool, 0))
+		w.must(divide.Recount(w.t.Context(), w.pool))
 		w.exec(`UPDATE weir.windows SET next_at = now() WHERE next_at IS NOT NULL AND held IS NULL`)
 	}
 	got, err := fetch.Values[string](w.t.Context(), w.pool, "bills", `

@@ -41,19 +41,12 @@ type valueSettings struct {
 }
 
 func showMeter(m metering.Meter, live bool) meterObject {
-	o := meterObject{
+	return meterObject{
 		ID: m.ID, Object: "billing.meter", Created: m.Created.Unix(), Updated: m.Updated.Unix(), Livemode: live,
 		CustomerMapping: customerMapping{m.CustomerKey, "by_id"}, DefaultAggregation: defaultAggregation{m.Formula},
 		DisplayName: m.DisplayName, EventName: m.EventName, Status: m.Status, ValueSettings: valueSettings{m.ValueKey},
+		EventTimeWindow: orNull(m.EventTimeWindow), StatusTransitions: statusTransitions{unix(m.DeactivatedAt)},
 	}
-	if m.EventTimeWindow != "" {
-		o.EventTimeWindow = &m.EventTimeWindow
-	}
-	if !m.DeactivatedAt.IsZero() {
-		at := m.DeactivatedAt.Unix()
-		o.StatusTransitions.DeactivatedAt = &at
-	}
-	return o
 }
 
 // CreateMeter serves POST /v1/billing/meters.
@@ -152,14 +145,10 @@ type customerObject struct {
 }
 
 func showCustomer(c metering.Customer, live bool) customerObject {
-	o := customerObject{ID: c.ID, Object: "customer", Created: c.Created.Unix(), Livemode: live, Metadata: map[string]string{}}
-	if c.Name != "" {
-		o.Name = &c.Name
+	return customerObject{
+		ID: c.ID, Object: "customer", Created: c.Created.Unix(), Livemode: live, Metadata: map[string]string{},
+		Name: orNull(c.Name), Email: orNull(c.Email),
 	}
-	if c.Email != "" {
-		o.Email = &c.Email
-	}
-	return o
 }
 
 // CreateCustomer serves POST /v1/customers.
@@ -198,8 +187,6 @@ func GetAccount(c *wire.Call) *wire.Response {
 
 // clockOf returns the id of a customer's test clock, or nil.
 func clockOf(c *wire.Call, customer string) *string {
-	if found, _ := c.World.Customer(customer); found.TestClock != "" {
-		return &found.TestClock
-	}
-	return nil
+	found, _ := c.World.Customer(customer)
+	return orNull(found.TestClock)
 }
