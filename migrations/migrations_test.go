@@ -63,7 +63,13 @@ func TestUpDownUp(t *testing.T) {
 		{"down", migrations.Down, all - 1},
 		{"down again", migrations.Down, all - 2},
 		{"down too far", refused(downTo(withoutRoutes - 1)), all - 2},
-		{"down to a newer version", downTo(int64(all)), all - 2},
+		{"down to the same version", downTo(int64(all - 2)), all - 2},
+		{"down to a newer version", func(ctx context.Context, url string) error {
+			if err := migrations.DownTo(ctx, url, int64(all)); !strings.Contains(fmt.Sprint(err), "can't go back") {
+				return fmt.Errorf("want a refusal, got %v", err)
+			}
+			return nil
+		}, all - 2},
 		{"down to the oldest", downTo(withoutRoutes), withoutRoutes},
 		{"down from there", refused(migrations.Down), withoutRoutes},
 		{"up after down", migrations.Up, all},
