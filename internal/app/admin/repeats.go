@@ -28,7 +28,7 @@ import (
 
 // cannotKnow answers whether rejected usage can be billed twice, if no item looks like a repeat of it.
 const cannotKnow = "Only if somebody has recorded this usage again. No later item looks like that, but weir can't know: " +
-	"it doesn't recognise raw usage, or every repeat with a new subject_ref and time."
+	"it doesn't compare raw usage, and may miss a repeat with a new subject_ref and time."
 
 var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
 
