@@ -36,7 +36,7 @@ const (
 // measureCounters measures all counters in turns.
 func measureCounters(ctx context.Context, o options) (result counting, err error) {
 	b := &bench{options: o}
-	defer func() { err = errors.Join(err, b.close()) }()
+	defer func() { err = errors.Join(err, b.Close()) }()
 	if err := b.open(ctx); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,8 @@ func measureCounters(ctx context.Context, o options) (result counting, err error
 		for i := range all {
 			at := (round + i) % len(all)
 			b.progress(fmt.Sprintf("round %d of %d: %s", round+1, o.rounds, all[at].name))
-			if err := b.count(ctx, all[at], result[at]); err != nil {
+			err := b.take(ctx, weir(), 0, func(ctx context.Context, t *turn) error { return t.count(ctx, all[at], result[at]) })
+			if err != nil {
 				return nil, fmt.Errorf("%s: %w", all[at].name, err)
 			}
 		}
@@ -57,14 +58,7 @@ func measureCounters(ctx context.Context, o options) (result counting, err error
 }
 
 // count is one turn of a counter.
-func (b *bench) count(ctx context.Context, c counter, result *count) (err error) {
-	ctx, cancel := limited(ctx)
-	defer cancel()
-	t, err := b.begin(ctx, weir())
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
+func (t *turn) count(ctx context.Context, c counter, result *count) error {
 	if _, err := t.pool.Exec(ctx, c.schema); err != nil {
 		return err
 	}

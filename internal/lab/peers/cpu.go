@@ -10,7 +10,7 @@ import (
 )
 
 // cpu returns the CPU time that all of Postgres and the peer's process have used.
-func (t *turn) cpu(ctx context.Context, w worker) (time.Duration, error) {
+func (t *turn) cpu(ctx context.Context) (time.Duration, error) {
 	var backend int
 	if err := t.pool.QueryRow(ctx, `SELECT pg_backend_pid()`).Scan(&backend); err != nil {
 		return 0, err
@@ -19,7 +19,7 @@ func (t *turn) cpu(ctx context.Context, w worker) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	own, err := w.Cost()
+	own, err := t.worker.Cost()
 	return server + own.CPU, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -11,54 +12,55 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
 )
 
-// drain starts a peer on a backlog, and returns how many items a second it delivers: from the first call to the commit
+// drain starts a peer on a backlog, and records how many items a second it delivers: from the first call to the commit
 // that records the last item as done. With an idle backlog, weir makes no call, so its time begins a little earlier,
 // with its first claim.
-func (b *bench) drain(ctx context.Context, p peer, load backlog) (_ drained, err error) {
-	ctx, cancel := limited(ctx)
-	defer cancel()
-	t, err := b.begin(ctx, p)
-	if err != nil {
-		return drained{}, err
-	}
-	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
+func (t *turn) drain(ctx context.Context, f *figures, load backlog) error {
 	if err := t.enqueue(ctx, load.items); err != nil {
-		return drained{}, err
+		return err
 	}
 	if err := t.vacuum(ctx); err != nil {
-		return drained{}, err
+		return err
 	}
-	b.receiver.reset(load.delay)
-	w, err := t.start(b.receiver.url, load.idle)
-	if err != nil {
-		return drained{}, err
-	}
-	defer func() { err = errors.Join(err, w.Stop()) }()
-	if err := t.done(ctx, w); err != nil {
-		return drained{}, err
+	if err := t.deliver(ctx, load); err != nil {
+		return err
 	}
 	var read time.Time
-	if relay, ok := w.(*process.Relay); ok { // its counts are those of the log that it has read
-		err := t.until(ctx, w, func() (bool, error) {
-			n, err := relay.Metric(ctx, "weir_items", `state="accepted"`)
+	if t.peer.work == nil { // weir's counts are those of the log that it has read
+		err := t.until(ctx, func() (bool, error) {
+			n, err := t.worker.Metric(ctx, "weir_items", `state="accepted"`)
 			return err == nil && int(n) == load.items, nil
 		})
 		if err != nil {
-			return drained{}, err
+			return err
 		}
 		read = time.Now()
 	}
-	return t.drained(ctx, load.items, read)
-}
 
-// drained is the result of a drain.
-type drained struct {
-	rate      float64       // items a second
-	readAfter time.Duration // from the last item until weir had read the log to its end; 0 for the others
+	began, err := t.began(ctx)
+	if err != nil {
+		return err
+	}
+	var finished time.Time
+	var done int
+	if err := t.pool.QueryRow(ctx, t.peer.finished).Scan(&finished, &done); err != nil {
+		return fmt.Errorf("read how long the backlog took: %w", err)
+	}
+	if done != load.items {
+		return fmt.Errorf("need %d items done, %d are", load.items, done)
+	}
+	name := "calls/s"
+	if load.idle {
+		name = "drain/s"
+		f.ReadAfter = append(f.ReadAfter, max(0, read.Sub(finished)).Seconds())
+	}
+	f.add(column{name, backlogs, true}, float64(done)/finished.Sub(began).Seconds())
+	return nil
 }
 
 // backlog describes the items that wait when a peer starts.
@@ -82,22 +84,6 @@ func (t *turn) enqueue(ctx context.Context, n int) error {
 	return nil
 }
 
-func (t *turn) drained(ctx context.Context, n int, read time.Time) (drained, error) {
-	began, err := t.began(ctx)
-	if err != nil {
-		return drained{}, err
-	}
-	var finished time.Time
-	var done int
-	if err := t.pool.QueryRow(ctx, t.peer.finished).Scan(&finished, &done); err != nil {
-		return drained{}, fmt.Errorf("read how long the backlog took: %w", err)
-	}
-	if done != n {
-		return drained{}, fmt.Errorf("need %d items done, %d are", n, done)
-	}
-	return drained{float64(done) / finished.Sub(began).Seconds(), max(0, read.Sub(finished))}, nil
-}
-
 // began returns when the first item was taken.
 func (t *turn) began(ctx context.Context) (at time.Time, err error) {
 	if t.peer.work == nil {
@@ -105,15 +91,10 @@ func (t *turn) began(ctx context.Context) (at time.Time, err error) {
 		return at, err
 	}
 	arrivals, _ := t.receiver.arrivals()
-	for _, arrived := range arrivals {
-		if at.IsZero() || arrived.Before(at) {
-			at = arrived
-		}
-	}
-	if at.IsZero() {
+	if len(arrivals) == 0 {
 		return at, errors.New("no item arrived")
 	}
-	return at, nil
+	return slices.MinFunc(slices.Collect(maps.Values(arrivals)), time.Time.Compare), nil
 }
 
 // producers is how many connections commit items, so that one slow commit doesn't delay the next ones.
@@ -133,26 +114,17 @@ func (t *turn) produce(ctx context.Context, rate float64, first int64, n int) (t
 				return err
 			}
 			defer conn.Release()
-			backend := int(conn.Conn().PgConn().PID())
-			before, err := process.ThreadCPU(backend)
-			if err != nil {
-				return err
-			}
-			for {
-				i := next.Add(1) - 1
-				if i >= int64(n) {
-					after, err := process.ThreadCPU(backend)
-					took.Add(int64(after - before))
-					return err
+			cpu, err := process.BackendCPU(conn.Conn(), func() (err error) {
+				for i := next.Add(1) - 1; i < int64(n) && err == nil; i = next.Add(1) - 1 {
+					if err := wait.For(ctx, time.Until(from.Add(time.Duration(float64(i)/rate*float64(time.Second))))); err != nil {
+						return err
+					}
+					err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return t.commit(ctx, tx, newItem(first+i)) })
 				}
-				if err := wait.For(ctx, time.Until(from.Add(time.Duration(float64(i)/rate*float64(time.Second))))); err != nil {
-					return err
-				}
-				err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return t.commit(ctx, tx, newItem(first+i)) })
-				if err != nil {
-					return fmt.Errorf("enqueue: %w", err)
-				}
-			}
+				return fetch.Wrap("enqueue", err)
+			})
+			took.Add(int64(cpu))
+			return err
 		})
 	}
 	err := group.Wait()
@@ -173,43 +145,21 @@ const (
 	warmUp = past + 100
 )
 
-// spread is the result of one turn: the times from the commit to the arrival of the request, in milliseconds.
-type spread struct {
-	p50, p99 float64
-	filled   float64 // how long the application's bulk took
-	repeats  int
-	// Microseconds of CPU time for each item: of its producer's backend, and of all of Postgres and the peer.
-	enqueue, cpu float64
-}
-
 // latency measures a peer that delivers what is committed at a steady rate. As the measured items begin, the
 // application fills a table of its own with bulk rows, unless that is 0.
-func (b *bench) latency(ctx context.Context, p peer, rate float64, bulk int) (_ spread, err error) {
-	ctx, cancel := limited(ctx)
-	defer cancel()
-	t, err := b.begin(ctx, p)
-	if err != nil {
-		return spread{}, err
-	}
-	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
+func (t *turn) latency(ctx context.Context, f *figures, rate float64, bulk int) (err error) {
 	if err := t.enqueue(ctx, past); err != nil {
-		return spread{}, err
+		return err
 	}
-	b.receiver.reset(0)
-	w, err := t.start(b.receiver.url, false)
-	if err != nil {
-		return spread{}, err
-	}
-	defer func() { err = errors.Join(err, w.Stop()) }()
-	if err := t.done(ctx, w); err != nil {
-		return spread{}, err
+	if err := t.deliver(ctx, backlog{}); err != nil {
+		return err
 	}
 	if err := t.vacuum(ctx); err != nil {
-		return spread{}, err
+		return err
 	}
-	n := int(rate * b.slice.Seconds())
-	var enqueue, before, after time.Duration
-	var filled time.Duration
+
+	n := int(rate * t.slice.Seconds())
+	var enqueue, before, after, filled time.Duration
 	for _, load := range []struct{ first, n, bulk int }{{1 + past, warmUp - past, 0}, {1 + warmUp, n, bulk}} {
 		var application errgroup.Group
 		application.Go(func() (err error) {
@@ -218,25 +168,46 @@ func (b *bench) latency(ctx context.Context, p peer, rate float64, bulk int) (_ 
 		})
 		enqueue, err = t.produce(ctx, rate, int64(load.first), load.n)
 		if err = errors.Join(err, application.Wait()); err != nil {
-			return spread{}, err
+			return err
 		}
 		sent := load.first + load.n - 1
-		err := t.until(ctx, w, func() (bool, error) { return b.receiver.count() >= sent, nil })
-		if err != nil {
-			return spread{}, fmt.Errorf("need %d items, %d arrived: %w", sent, b.receiver.count(), err)
+		if err := t.until(ctx, func() (bool, error) { return t.receiver.count() >= sent, nil }); err != nil {
+			return fmt.Errorf("need %d items, %d arrived: %w", sent, t.receiver.count(), err)
 		}
-		if err := t.done(ctx, w); err != nil {
-			return spread{}, err
+		if err := t.done(ctx); err != nil {
+			return err
 		}
 		before = after
-		if after, err = t.cpu(ctx, w); err != nil {
-			return spread{}, err
+		if after, err = t.cpu(ctx); err != nil {
+			return err
 		}
 	}
-	s, err := t.spread(ctx, n)
-	s.enqueue, s.cpu = float64(enqueue.Microseconds())/float64(n), float64((after-before).Microseconds())/float64(n)
-	s.filled = filled.Seconds() * 1000
-	return s, err
+
+	arrivals, repeats := t.receiver.arrivals()
+	took, err := t.waits(ctx, arrivals)
+	if err != nil {
+		return err
+	}
+	if len(took) != n {
+		return fmt.Errorf("need %d items, %d were committed", n, len(took))
+	}
+	f.Repeats += repeats
+	add := func(name string, value float64) {
+		c := atRate(name, rate)
+		if bulk > 0 {
+			c.Load += fmt.Sprintf(" beside an INSERT of %d rows", bulk)
+		}
+		f.add(c, value)
+	}
+	add("p50 ms", quantile(took, 0.50))
+	add("p99 ms", quantile(took, 0.99))
+	if bulk > 0 {
+		add("INSERT ms", filled.Seconds()*1000)
+		return nil
+	}
+	add("enqueue µs", float64(enqueue.Microseconds())/float64(n))    // of its producer's backend
+	add("CPU µs", float64((after-before).Microseconds())/float64(n)) // of all of Postgres and the peer
+	return nil
 }
 
 // fill inserts rows into a new table with one statement, and returns how long that took.
@@ -252,32 +223,18 @@ func (t *turn) fill(ctx context.Context, rows int) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// spread returns how long the last n items took from their commit to their arrival. Postgres takes a commit's time
+// waits returns how long the measured items took from their commit to their arrival, sorted. Postgres takes a commit's time
 // before the commit is durable and visible, so the result includes a time in which nobody could have sent the item.
-func (t *turn) spread(ctx context.Context, n int) (spread, error) {
-	arrivals, repeats := t.receiver.arrivals()
-	rows, err := t.pool.Query(ctx, `SELECT number, pg_xact_commit_timestamp(xmin) FROM usage WHERE number > $1`, warmUp)
-	if err != nil {
-		return spread{}, err
-	}
-	defer rows.Close()
-	var took []time.Duration
-	for rows.Next() {
-		var number int64
-		var commit time.Time
-		if err := rows.Scan(&number, &commit); err != nil {
-			return spread{}, err
-		}
+func (t *turn) waits(ctx context.Context, arrivals map[int64]time.Time) (took []time.Duration, err error) {
+	const sql = `SELECT number, pg_xact_commit_timestamp(xmin) FROM usage WHERE number > $1`
+	var number int64
+	var commit time.Time
+	err = fetch.Rows(ctx, t.pool, "read the commits", sql, warmUp).Each([]any{&number, &commit}, func() error {
 		took = append(took, arrivals[number].Sub(commit))
-	}
-	if err := rows.Err(); err != nil {
-		return spread{}, err
-	}
-	if len(took) != n {
-		return spread{}, fmt.Errorf("need %d items, %d were committed", n, len(took))
-	}
+		return nil
+	})
 	slices.Sort(took)
-	return spread{p50: quantile(took, 0.50), p99: quantile(took, 0.99), repeats: repeats}, nil
+	return took, err
 }
 
 // quantile returns a quantile of sorted durations, in milliseconds.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/floor"
@@ -15,11 +14,8 @@ func floorPeer() peer {
 	return peer{
 		name:     "floor",
 		settings: "WAL, claim, POST, settle; a bare table",
-		prepare: func(ctx context.Context, pool *pgxpool.Pool) error {
-			_, err := pool.Exec(ctx, floor.Bare.Create)
-			return err
-		},
-		producer: func(*pgxpool.Pool) (enqueue, error) { return enqueueFloor, nil },
+		prepare:  creates(floor.Bare.Create),
+		producer: insertsInto("weir_floor.items"),
 		work:     floorWork,
 		open:     `SELECT EXISTS (SELECT FROM (SELECT done FROM weir_floor.items ORDER BY id DESC) newest WHERE NOT done)`,
 		finished: `SELECT max(pg_xact_commit_timestamp(xmin)), count(*) FILTER (WHERE done) FROM weir_floor.items`,
@@ -35,8 +31,7 @@ func floorOnWeirsTables() peer {
 		if err := migrate(ctx, pool); err != nil {
 			return err
 		}
-		_, err := pool.Exec(ctx, floor.Weirs.Create)
-		return err
+		return creates(floor.Weirs.Create)(ctx, pool)
 	}
 	p.work = func(ctx context.Context, pool *pgxpool.Pool, to target) error {
 		return floor.Weirs.Run(ctx, pool.Config().ConnString(), func(ctx context.Context, payload json.RawMessage) error {
@@ -50,11 +45,6 @@ func floorOnWeirsTables() peer {
 		})
 	}
 	return p
-}
-
-func enqueueFloor(ctx context.Context, tx pgx.Tx, items []item) error {
-	_, err := tx.Exec(ctx, `INSERT INTO weir_floor.items (payload) SELECT jsonb_array_elements($1::jsonb)`, items)
-	return err
 }
 
 func floorWork(ctx context.Context, pool *pgxpool.Pool, to target) error {

@@ -3,24 +3,16 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
-	"net/url"
+	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 
-// idleCost is what a peer costs that has nothing to do.
-type idleCost struct {
-	statements  float64 // a second
-	gigabytes   float64 // in 30 days, in both directions together
-	connections float64
-	cpu         float64 // of Postgres and the peer, in milliseconds a second
-}
-
-// idleTotals are the same since the server's start.
+// idleTotals are what a peer has cost since the server's start.
 type idleTotals struct {
 	statements int
 	bytes      int64
@@ -29,61 +21,43 @@ type idleTotals struct {
 
 // watchIdle has a peer send some items and rest, and then watches it for as long again. The server's log counts the
 // statements, and a proxy the traffic.
-func (b *bench) watchIdle(ctx context.Context, p peer) (_ idleCost, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience+2*b.idle)
-	defer cancel()
-	t, err := b.begin(ctx, p)
-	if err != nil {
-		return idleCost{}, err
-	}
-	defer func() { err = errors.Join(err, t.end(context.WithoutCancel(ctx))) }()
+func (t *turn) watchIdle(ctx context.Context, f *figures) error {
 	if err := t.enqueue(ctx, past); err != nil {
-		return idleCost{}, err
+		return err
 	}
-	if err := b.administer(ctx, "ALTER DATABASE "+t.name+" SET log_statement = 'all'"); err != nil {
-		return idleCost{}, err
+	if err := t.administer(ctx, "ALTER DATABASE "+t.name+" SET log_statement = 'all'"); err != nil {
+		return err
 	}
-
-	database, err := url.Parse(t.url())
+	server := t.pool.Config().ConnConfig
+	address := fmt.Sprint(server.Host, ":", server.Port)
+	between, err := proxy.New(address)
 	if err != nil {
-		return idleCost{}, err
+		return err
 	}
-	between, err := proxy.New(database.Host)
+	t.undo.DeferFunc(between.Close)
+	t.detour = strings.Replace(t.url(), address, between.Address(), 1)
+	if err := t.deliver(ctx, backlog{}); err != nil {
+		return err
+	}
+	before, err := t.totalsAfterRest(ctx, between)
 	if err != nil {
-		return idleCost{}, err
+		return err
 	}
-	defer between.Close()
-	database.Host = between.Address()
-	t.detour = database.String()
-
-	b.receiver.reset(0)
-	w, err := t.start(b.receiver.url, false)
-	if err != nil {
-		return idleCost{}, err
-	}
-	defer func() { err = errors.Join(err, w.Stop()) }()
-	if err := t.done(ctx, w); err != nil {
-		return idleCost{}, err
-	}
-	before, err := t.totalsAfterRest(ctx, w, between)
-	if err != nil {
-		return idleCost{}, err
-	}
-	after, err := t.totalsAfterRest(ctx, w, between)
-	seconds := b.idle.Seconds()
-	return idleCost{
-		statements:  float64(after.statements-before.statements) / seconds,
-		gigabytes:   float64(after.bytes-before.bytes) / seconds * 30 * 24 * 3600 / 1e9,
-		connections: float64(between.Connections()),
-		cpu:         float64((after.cpu - before.cpu).Milliseconds()) / seconds,
-	}, err
+	after, err := t.totalsAfterRest(ctx, between)
+	const load = "nothing to do"
+	seconds := t.idle.Seconds()
+	f.add(column{Name: "statements/s", Load: load}, float64(after.statements-before.statements)/seconds)
+	f.add(column{Name: "GB a month", Load: load}, float64(after.bytes-before.bytes)/seconds*30*24*3600/1e9)
+	f.add(column{Name: "connections", Load: load}, float64(between.Connections()))
+	f.add(column{Name: "CPU ms/s", Load: load}, float64((after.cpu-before.cpu).Milliseconds())/seconds)
+	return err
 }
 
-func (t *turn) totalsAfterRest(ctx context.Context, w worker, between *proxy.Proxy) (idleTotals, error) {
+func (t *turn) totalsAfterRest(ctx context.Context, between *proxy.Proxy) (idleTotals, error) {
 	if err := wait.For(ctx, t.idle); err != nil {
 		return idleTotals{}, err
 	}
-	cpu, err := t.cpu(ctx, w)
+	cpu, err := t.cpu(ctx)
 	if err != nil {
 		return idleTotals{}, err
 	}

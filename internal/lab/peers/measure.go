@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/lab/peers/checkout"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // measure measures all peers in turns: in each round, each has a turn for each rate, and one each for a busy server,
@@ -21,7 +22,7 @@ func measure(ctx context.Context, o options) (_ *result, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, b.close()) }()
+	defer func() { err = errors.Join(err, b.Close()) }()
 	if err := b.open(ctx); err != nil {
 		return nil, err
 	}
@@ -76,62 +77,33 @@ const patience = 3 * time.Minute
 // bench is the state of a measurement.
 type bench struct {
 	options
+	script.Cleanup
 	cluster  *postgres.Cluster
 	receiver *receiver
 	turns    int
 }
 
 // round measures one peer in one round.
-func (b *bench) round(ctx context.Context, p peer, f *figures) error {
+func (b *bench) round(ctx context.Context, p peer, f *figures) (err error) {
+	take := func(what string, wanted bool, extra time.Duration, do func(context.Context, *turn) error) {
+		if wanted && err == nil {
+			err = fetch.Wrap(what, b.take(ctx, p, extra, do))
+		}
+	}
 	for _, rate := range b.rates {
-		s, err := b.latency(ctx, p, rate, 0)
-		if err != nil {
-			return fmt.Errorf("latency: %w", err)
-		}
-		f.Repeats += s.repeats
-		f.add(atRate("p50 ms", rate), s.p50)
-		f.add(atRate("p99 ms", rate), s.p99)
-		f.add(atRate("enqueue µs", rate), s.enqueue)
-		f.add(atRate("CPU µs", rate), s.cpu)
+		take("latency", true, 0, func(ctx context.Context, t *turn) error { return t.latency(ctx, f, rate, 0) })
 	}
-	if b.busy > 0 {
-		s, err := b.latency(ctx, p, busyRate, b.busy)
-		if err != nil {
-			return fmt.Errorf("latency on a busy server: %w", err)
-		}
-		load := fmt.Sprintf("%d items/s beside an INSERT of %d rows", busyRate, b.busy)
-		f.Repeats += s.repeats
-		f.add(column{Name: "p50 ms", Load: load}, s.p50)
-		f.add(column{Name: "p99 ms", Load: load}, s.p99)
-		f.add(column{Name: "INSERT ms", Load: load}, s.filled)
-	}
-	if b.items > 0 {
-		d, err := b.drain(ctx, p, backlog{items: b.items, idle: true})
-		if err != nil {
-			return fmt.Errorf("drain: %w", err)
-		}
-		f.add(column{"drain/s", backlogs, true}, d.rate)
-		f.ReadAfter = append(f.ReadAfter, d.readAfter.Seconds())
-	}
-	if b.calls > 0 {
-		d, err := b.drain(ctx, p, backlog{items: b.calls, delay: b.delay})
-		if err != nil {
-			return fmt.Errorf("calls: %w", err)
-		}
-		f.add(column{"calls/s", backlogs, true}, d.rate)
-	}
-	if b.idle > 0 {
-		cost, err := b.watchIdle(ctx, p)
-		if err != nil {
-			return fmt.Errorf("idle: %w", err)
-		}
-		const load = "nothing to do"
-		f.add(column{Name: "statements/s", Load: load}, cost.statements)
-		f.add(column{Name: "GB a month", Load: load}, cost.gigabytes)
-		f.add(column{Name: "connections", Load: load}, cost.connections)
-		f.add(column{Name: "CPU ms/s", Load: load}, cost.cpu)
-	}
-	return nil
+	take("latency on a busy server", b.busy > 0, 0, func(ctx context.Context, t *turn) error {
+		return t.latency(ctx, f, busyRate, b.busy)
+	})
+	take("drain", b.items > 0, 0, func(ctx context.Context, t *turn) error {
+		return t.drain(ctx, f, backlog{items: b.items, idle: true})
+	})
+	take("calls", b.calls > 0, 0, func(ctx context.Context, t *turn) error {
+		return t.drain(ctx, f, backlog{items: b.calls, delay: b.delay})
+	})
+	take("idle", b.idle > 0, 2*b.idle, func(ctx context.Context, t *turn) error { return t.watchIdle(ctx, f) })
+	return err
 }
 
 // chosen returns weir and the selected peers.
@@ -151,7 +123,7 @@ func (b *bench) chosen() ([]peer, error) {
 }
 
 func (b *bench) open(ctx context.Context) (err error) {
-	if b.dir, err = os.MkdirTemp("", "weir-peers-"); err != nil {
+	if b.dir, err = b.TempDir("weir-peers-"); err != nil {
 		return err
 	}
 	if b.weir == "" {
@@ -173,17 +145,8 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.receiver, err = receive()
-	return err
-}
-
-func (b *bench) close() error {
-	var errs []error
-	if b.receiver != nil {
-		b.receiver.close()
-	}
-	if b.cluster != nil {
-		errs = append(errs, b.cluster.Stop())
-	}
-	return errors.Join(append(errs, os.RemoveAll(b.dir))...)
+	b.Defer(b.cluster.Stop)
+	b.receiver = receive()
+	b.DeferFunc(b.receiver.Close)
+	return nil
 }

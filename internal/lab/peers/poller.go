@@ -7,6 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-relay/weir/internal/base/wait"
 )
 
 // poller is the outbox relay that most teams write: it locks, sends and marks rows in one transaction.
@@ -25,25 +27,17 @@ func pollerPeer(settings string, p poller) peer {
 	return peer{
 		name:     "poller",
 		settings: settings,
-		prepare:  preparePoller,
-		producer: func(*pgxpool.Pool) (enqueue, error) { return enqueuePolled, nil },
+		prepare:  creates(pollerSQL),
+		producer: insertsInto("outbox"),
 		work:     p.work,
 		open:     `SELECT EXISTS (SELECT FROM outbox WHERE sent_at IS NULL)`,
 		finished: `SELECT max(pg_xact_commit_timestamp(xmin)), count(sent_at) FROM outbox`,
 	}
 }
 
-func preparePoller(ctx context.Context, pool *pgxpool.Pool) error {
-	_, err := pool.Exec(ctx, `
+const pollerSQL = `
 CREATE TABLE outbox (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, payload jsonb NOT NULL, sent_at timestamptz);
-CREATE INDEX ON outbox (id) WHERE sent_at IS NULL`)
-	return err
-}
-
-func enqueuePolled(ctx context.Context, tx pgx.Tx, items []item) error {
-	_, err := tx.Exec(ctx, `INSERT INTO outbox (payload) SELECT jsonb_array_elements($1::jsonb)`, items)
-	return err
-}
+CREATE INDEX ON outbox (id) WHERE sent_at IS NULL`
 
 func (p poller) work(ctx context.Context, pool *pgxpool.Pool, to target) error {
 	for {
@@ -55,13 +49,8 @@ func (p poller) work(ctx context.Context, pool *pgxpool.Pool, to target) error {
 		if err != nil {
 			return err
 		}
-		if n == p.batch {
-			continue
-		}
-		select {
-		case <-ctx.Done():
+		if n < p.batch && wait.For(ctx, p.interval) != nil {
 			return nil
-		case <-time.After(p.interval):
 		}
 	}
 }

@@ -2,19 +2,18 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/weir-relay/weir/internal/trial/localhttp"
 )
 
 // receiver takes the place of Stripe for all peers: it accepts everything, and records when each item first arrived.
 type receiver struct {
-	url    string
-	server http.Server
+	*localhttp.Server
 
 	mu      sync.Mutex
 	delay   time.Duration // of each response
@@ -22,19 +21,14 @@ type receiver struct {
 	repeats int
 }
 
-func receive() (*receiver, error) {
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, fmt.Errorf("serve the receiver: %w", err)
-	}
-	r := &receiver{url: "http://" + socket.Addr().String()}
+func receive() *receiver {
+	r := &receiver{}
 	r.reset(0)
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+eventsPath, r.take)
 	mux.HandleFunc("GET /v1/billing/meters", func(w http.ResponseWriter, _ *http.Request) { answer(w, meters) })
-	r.server.Handler = mux
-	go r.server.Serve(socket) //nolint:errcheck // it ends with close
-	return r, nil
+	r.Server = localhttp.Serve(mux)
+	return r
 }
 
 // take reads the clock before it does anything else.
@@ -109,5 +103,3 @@ func (r *receiver) arrivals() (map[int64]time.Time, int) {
 	defer r.mu.Unlock()
 	return maps.Clone(r.first), r.repeats
 }
-
-func (r *receiver) close() { r.server.Close() }

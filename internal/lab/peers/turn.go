@@ -9,15 +9,14 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/riverqueue/river"
 
-	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/internal/trial/script"
 )
 
 // turn is one measurement of a peer, in its own database.
@@ -27,6 +26,8 @@ type turn struct {
 	name   string // of the database
 	pool   *pgxpool.Pool
 	stage  enqueue
+	worker *process.Relay // the peer's process, once it is started
+	undo   script.Cleanup
 	detour string // the URL by which the peer reaches the database, if it isn't the direct one
 }
 
@@ -48,51 +49,65 @@ type peer struct {
 	finished string
 }
 
-// begin creates the database of a turn, with the peer's tables.
-func (b *bench) begin(ctx context.Context, p peer) (_ *turn, err error) {
+// take gives a peer a turn in a new database, with the peer's tables. It may last longer than patience by extra.
+func (b *bench) take(ctx context.Context, p peer, extra time.Duration, do func(context.Context, *turn) error) (err error) {
+	lasting := context.WithoutCancel(ctx)
+	ctx, cancel := limited(ctx, extra)
+	defer cancel()
 	b.turns++
 	t := &turn{bench: b, peer: p, name: fmt.Sprintf("turn_%d", b.turns)}
+	defer func() { err = errors.Join(err, t.undo.Close()) }()
 	if err := b.administer(ctx, "CREATE DATABASE "+t.name); err != nil {
-		return nil, err
+		return err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, t.end(context.WithoutCancel(ctx)))
-		}
-	}()
+	t.undo.Defer(func() error { return b.administer(lasting, "DROP DATABASE "+t.name+" WITH (FORCE)") })
 	config, err := pgxpool.ParseConfig(t.url())
 	if err != nil {
-		return nil, err
+		return err
 	}
 	config.MaxConns = producers + 4
 	if t.pool, err = pgxpool.NewWithConfig(ctx, config); err != nil {
-		return nil, err
+		return err
 	}
+	t.undo.DeferFunc(t.pool.Close)
+	t.undo.Defer(func() error { return dropSlot(lasting, t.pool) })
 	if _, err := t.pool.Exec(ctx, `CREATE TABLE usage (number bigint PRIMARY KEY)`); err != nil {
-		return nil, err
+		return err
 	}
 	if err := p.prepare(ctx, t.pool); err != nil {
-		return nil, fmt.Errorf("prepare: %w", err)
+		return fmt.Errorf("prepare: %w", err)
 	}
 	if t.stage, err = p.producer(t.pool); err != nil {
-		return nil, fmt.Errorf("prepare: %w", err)
+		return fmt.Errorf("prepare: %w", err)
 	}
 	if p.keepsSlot {
-		err = makeSlot(ctx, b.options, t.url())
+		if err := makeSlot(ctx, b.options, t.url()); err != nil {
+			return err
+		}
 	}
-	return t, err
+	return do(ctx, t)
+}
+
+// creates returns a peer's prepare that runs statements.
+func creates(sql string) func(context.Context, *pgxpool.Pool) error {
+	return func(ctx context.Context, pool *pgxpool.Pool) error {
+		_, err := pool.Exec(ctx, sql)
+		return err
+	}
+}
+
+// insertsInto returns the producer of a peer whose table has each item as its payload.
+func insertsInto(table string) func(*pgxpool.Pool) (enqueue, error) {
+	sql := `INSERT INTO ` + table + ` (payload) SELECT jsonb_array_elements($1::jsonb)`
+	return func(*pgxpool.Pool) (enqueue, error) {
+		return func(ctx context.Context, tx pgx.Tx, items []item) error {
+			_, err := tx.Exec(ctx, sql, items)
+			return err
+		}, nil
+	}
 }
 
 func (t *turn) url() string { return t.cluster.URL(t.name) }
-
-func (t *turn) end(ctx context.Context) error {
-	var errs []error
-	if t.pool != nil {
-		errs = append(errs, dropSlot(ctx, t.pool))
-		t.pool.Close()
-	}
-	return errors.Join(append(errs, t.administer(ctx, "DROP DATABASE "+t.name+" WITH (FORCE)"))...)
-}
 
 func (b *bench) administer(ctx context.Context, statement string) error {
 	pool, err := pgxpool.New(ctx, b.cluster.URL("postgres"))
@@ -111,27 +126,40 @@ func (t *turn) vacuum(ctx context.Context) error {
 }
 
 // until polls a condition, and returns an error if the peer's process has ended.
-func (t *turn) until(ctx context.Context, w worker, condition func() (bool, error)) error {
-	return wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
-		if err := w.Ended(); err != nil {
-			return false, err
-		}
-		return condition()
-	})
+func (t *turn) until(ctx context.Context, condition func() (bool, error)) error {
+	return t.worker.AwaitEvery(ctx, 100*time.Millisecond, condition)
 }
 
 // done waits until the peer has recorded all items as done.
-func (t *turn) done(ctx context.Context, w worker) error {
-	return t.until(ctx, w, func() (bool, error) {
+func (t *turn) done(ctx context.Context) error {
+	return t.until(ctx, func() (bool, error) {
 		var open bool
 		err := t.pool.QueryRow(ctx, t.peer.open).Scan(&open)
 		return !open, err
 	})
 }
 
+// deliver starts the turn's peer, and waits until it has recorded the backlog as done.
+func (t *turn) deliver(ctx context.Context, load backlog) (err error) {
+	t.receiver.reset(load.delay)
+	if t.worker, err = t.start(t.receiver.URL, load.idle); err != nil {
+		return err
+	}
+	t.undo.Defer(func() error {
+		if err := t.worker.Stop(); err != nil || t.peer.work == nil {
+			return err
+		}
+		if exit, failed := errors.AsType[*exec.ExitError](t.worker.Wait()); failed && exit.Exited() {
+			return exit
+		}
+		return nil
+	})
+	return t.done(ctx)
+}
+
 // limited limits the time of a turn.
-func limited(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, patience, fmt.Errorf("the turn took longer than %v", patience))
+func limited(ctx context.Context, extra time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, patience+extra, fmt.Errorf("the turn took longer than %v", patience+extra))
 }
 
 // enqueue adds items as part of a transaction, as a producer does that uses the peer.
@@ -162,18 +190,8 @@ func quiet() *slog.Logger {
 
 func (p peer) String() string { return p.name + " (" + p.settings + ")" }
 
-// worker is the process of a peer.
-type worker interface {
-	// Ended returns nil while the process runs.
-	Ended() error
-	// Cost returns what the process has used.
-	Cost() (process.Cost, error)
-	// Stop ends the process in order.
-	Stop() error
-}
-
 // start starts the turn's peer. The peer sends all items to the receiver at url, or only the first if idle is true.
-func (t *turn) start(url string, idle bool) (worker, error) {
+func (t *turn) start(url string, idle bool) (*process.Relay, error) {
 	database := cmp.Or(t.detour, t.url())
 	if t.peer.work == nil {
 		if idle {
@@ -188,47 +206,7 @@ func (t *turn) start(url string, idle bool) (worker, error) {
 	command := exec.Command(program, workCommand, "-peer", t.peer.String(), "-receiver", url, fmt.Sprintf("-idle=%t", idle))
 	command.Env = append(os.Environ(), databaseVariable+"="+database) // other users can read arguments
 	command.Stdout, command.Stderr = t.log, t.log
-	if err := command.Start(); err != nil {
-		return nil, fmt.Errorf("start %v: %w", t.peer, err)
-	}
-	p := &child{command: command, done: make(chan struct{})}
-	go func() { p.err = command.Wait(); close(p.done) }()
-	return p, nil
-}
-
-// child is a second process of this program, as a peer.
-type child struct {
-	command *exec.Cmd
-	done    chan struct{}
-	err     error // after done
-}
-
-func (p *child) Ended() error {
-	select {
-	case <-p.done:
-		return fmt.Errorf("the peer has ended: %v", p.err)
-	default:
-		return nil
-	}
-}
-
-func (p *child) Cost() (process.Cost, error) {
-	took, err := process.CPU(p.command.Process.Pid)
-	return process.Cost{CPU: took}, err
-}
-
-func (p *child) Stop() error {
-	if err := p.command.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	select {
-	case <-p.done:
-		return p.err
-	case <-time.After(10 * time.Second):
-		p.command.Process.Kill() //nolint:errcheck // it may have ended by now
-		<-p.done
-		return nil
-	}
+	return process.StartOther(command)
 }
 
 // workCommand is the argument that makes this program a peer's process.

@@ -50,20 +50,16 @@ func enqueueWeir(ctx context.Context, tx pgx.Tx, items []item) error {
 // startWeir starts a relay whose lane sends to the receiver at url, or accepts everything if url is "". more are
 // further lines of its configuration.
 func startWeir(o options, database, url string, more ...string) (*process.Relay, error) {
-	listen, err := process.FreeAddress()
-	if err != nil {
-		return nil, err
-	}
 	lane := "type: 'null'"
 	if url != "" {
 		lane = "type: stripe\n    stripe:\n      key: rk_live_peers\n      url: " + url
 	}
 	config := filepath.Join(o.dir, "weir.yaml")
-	text := fmt.Sprintf("home: production\ndatabase:\n  url: %s\nhttp:\n  listen: %s\nlanes:\n  stripe:\n    %s\n", database, listen, lane)
+	text := fmt.Sprintf("home: production\ndatabase:\n  url: %s\nlanes:\n  stripe:\n    %s\n", database, lane)
 	if err := os.WriteFile(config, []byte(text+strings.Join(more, "\n")), 0o600); err != nil {
 		return nil, err
 	}
-	return process.Start(process.Options{Program: o.weir, Config: config, Home: o.dir, Listen: listen, Log: o.log})
+	return process.StartListening(process.Options{Program: o.weir, Config: config, Home: o.dir, Log: o.log})
 }
 
 // makeSlot starts a relay until it has created its slot: a relay that is in use has one.
@@ -82,7 +78,7 @@ func makeSlot(ctx context.Context, o options, database string) error {
 // dropSlot drops the slots that relays have left behind: a database with a slot can't be dropped. A slot stays active
 // for a moment after its reader has ended, and a temporary one then goes by itself.
 func dropSlot(ctx context.Context, pool *pgxpool.Pool) error {
-	ctx, cancel := limited(ctx)
+	ctx, cancel := limited(ctx, 0)
 	defer cancel()
 	return wait.Until(ctx, 10*time.Millisecond, func() (bool, error) {
 		found, err := pool.Exec(ctx, `

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // writeFiles creates a program's folder, with a text for each file name.
@@ -32,6 +34,17 @@ func runIn(ctx context.Context, dir, program string, args ...string) error {
 
 func openLog(dir string) (*os.File, error) {
 	return os.OpenFile(filepath.Join(dir, "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+}
+
+// startIn starts a program in a folder, which also gets its log.
+func startIn(dir string, command *exec.Cmd) (*process.Relay, error) {
+	output, err := openLog(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer output.Close()
+	command.Dir, command.Stdout, command.Stderr = dir, output, output
+	return process.StartOther(command)
 }
 
 // endOfLog returns the last output of the program in a folder, if there is any.

@@ -63,20 +63,12 @@ type jvm struct {
 
 // start runs a class in a folder, which also gets its log.
 func (j java) start(dir string, classAndArgs ...string) (jvm, error) {
-	output, err := openLog(dir)
-	if err != nil {
-		return jvm{}, err
-	}
-	defer output.Close()
 	settings := []string{
 		"-cp", j.classPath, "-Xmx1g", "-Djava.io.tmpdir=" + dir, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 		"-XX:-UseDynamicNumberOfCompilerThreads", // compilerCPU would miss threads that have ended
 	}
 	command := exec.Command("java", append(settings, classAndArgs...)...)
-	command.Dir = dir
-	command.Stdout = output
-	command.Stderr = output
-	started, err := process.StartOther(command)
+	started, err := startIn(dir, command)
 	if err != nil {
 		return jvm{}, err
 	}

@@ -161,28 +161,24 @@ type schedule struct {
 // produce commits one producer's share of a flow, and returns the CPU time of its backend.
 func (t *turn) produce(ctx context.Context, s *schedule, producer int) (time.Duration, error) {
 	conn := t.connections[producer]
-	backend := int(conn.PgConn().PID())
-	before, err := process.ThreadCPU(backend)
-	if err != nil {
-		return 0, err
-	}
 	statement := t.arm.insertSQL("VALUES ($1)")
-	for i := producer; ; i += producers {
-		time.Sleep(time.Until(s.began.Add(time.Duration(i) * s.interval)))
-		if s.over.Load() && i > 0 { // no flow is empty
-			after, err := process.ThreadCPU(backend)
-			return after - before, err
+	return process.BackendCPU(conn, func() (err error) {
+		for i := producer; ; i += producers {
+			time.Sleep(time.Until(s.began.Add(time.Duration(i) * s.interval)))
+			if s.over.Load() && i > 0 { // no flow is empty
+				return nil
+			}
+			if queue, isRiver := t.product.(riverQueue); isRiver {
+				err = queue.commit(ctx, conn, s.first+i)
+			} else {
+				_, err = conn.Exec(ctx, statement, s.first+i)
+			}
+			if err != nil {
+				return fmt.Errorf("commit an item: %w", err)
+			}
+			t.committed.Add(1)
 		}
-		if queue, isRiver := t.product.(riverQueue); isRiver {
-			err = queue.commit(ctx, conn, s.first+i)
-		} else {
-			_, err = conn.Exec(ctx, statement, s.first+i)
-		}
-		if err != nil {
-			return 0, fmt.Errorf("commit an item: %w", err)
-		}
-		t.committed.Add(1)
-	}
+	})
 }
 
 // readWaits returns the times from commit to arrival of a flow's items.

@@ -71,15 +71,7 @@ func (r riverQueue) start() (*process.Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	output, err := openLog(r.turn.home)
-	if err != nil {
-		return nil, err
-	}
-	defer output.Close()
-	command := exec.Command(self, riverCommand, r.turn.database, r.turn.address)
-	command.Stdout = output
-	command.Stderr = output
-	return process.StartOther(command)
+	return startIn(r.turn.home, exec.Command(self, riverCommand, r.turn.database, r.turn.address))
 }
 
 func (r riverQueue) warmUp(ctx context.Context) error { return r.turn.warmUpBriefly(ctx) }

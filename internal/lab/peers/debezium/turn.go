@@ -158,14 +158,11 @@ func (c *comparison) limitedAfter(ctx context.Context, extra time.Duration) (con
 }
 
 func (t *turn) warmUp(ctx context.Context) error {
-	err := t.relay.Await(ctx, func() (bool, error) {
-		if t.arm.river { // it has no stream
-			return true, nil
+	if !t.arm.river { // it has no stream
+		const streams = `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')`
+		if err := t.relay.AwaitTrue(ctx, t.pool, streams); err != nil {
+			return fmt.Errorf("wait for the stream: %w", err)
 		}
-		return t.ask(ctx, `SELECT EXISTS (SELECT FROM pg_stat_replication WHERE state = 'streaming')`)
-	})
-	if err != nil {
-		return fmt.Errorf("wait for the stream: %w", err)
 	}
 	t.progress.Printf("%v: warming up", t.arm)
 	return t.product.warmUp(ctx)
@@ -223,9 +220,7 @@ func (t *turn) awaitWalsender(ctx context.Context) error {
 	if err := t.pool.QueryRow(ctx, query).Scan(&end); err != nil {
 		return err
 	}
-	return t.relay.Await(ctx, func() (bool, error) {
-		return t.ask(ctx, `SELECT NOT EXISTS (SELECT FROM pg_stat_replication WHERE sent_lsn < $1::pg_lsn)`, end)
-	})
+	return t.relay.AwaitTrue(ctx, t.pool, `SELECT NOT EXISTS (SELECT FROM pg_stat_replication WHERE sent_lsn < $1::pg_lsn)`, end)
 }
 
 func (t *turn) ask(ctx context.Context, query string, args ...any) (yes bool, err error) {

@@ -6,9 +6,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 
 	"github.com/weir-relay/weir/internal/trial/process"
 )
@@ -38,20 +36,11 @@ subscriptions:
 // weir runs as `weir run`, with its defaults.
 type weir struct{ turn *turn }
 
-var previewToken = regexp.MustCompile(`--token[ =]([\w-]+)`)
-
 func (w weir) prepare(ctx context.Context) error {
 	if err := os.WriteFile(w.config(), []byte(w.settings()), 0o600); err != nil {
 		return err
 	}
-	output, err := w.migrate(ctx)
-	if token := previewToken.FindStringSubmatch(output); token != nil {
-		output, err = w.migrate(ctx, "--yes", "--token", token[1])
-	}
-	if err != nil {
-		return fmt.Errorf("weir migrate up: %w\n%s", err, output)
-	}
-	return nil
+	return process.Options{Program: w.turn.weir, Home: w.turn.home}.Migrate(ctx)
 }
 
 func (w weir) config() string { return filepath.Join(w.turn.home, "weir.yaml") }
@@ -72,13 +61,6 @@ func (w weir) settings() string {
 		text += subscription
 	}
 	return text
-}
-
-func (w weir) migrate(ctx context.Context, flags ...string) (string, error) {
-	command := exec.CommandContext(ctx, w.turn.weir, append([]string{"migrate", "up", "--config", w.config()}, flags...)...)
-	command.Env = []string{"HOME=" + w.turn.home} // the caller's variables might name another database
-	output, err := command.CombinedOutput()
-	return string(output), err
 }
 
 func (w weir) start() (*process.Relay, error) {
