@@ -45,6 +45,7 @@ func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
 			d.sendAt(28 * time.Hour)
 			d.compareNow()
 			d.run("explain", "cus_c").wants(exitOK, "weir expects no invoice", tt.why)
+			d.run("status").wants(exitOK).omits("no subscription yet") // it is free, or has its ticket
 			if got := d.awaited("cus_c"); got != "weir expects none" {
 				t.Errorf("on the invoice: %s", got)
 			}
@@ -61,6 +62,49 @@ func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
 			d.run("release", "4").wants(exitOK, "Probably not: customer cus_c "+tt.why)
 		})
 	}
+}
+
+// A sign-up may take a while, so nobody is called at first. But all outputs know of the customer from the first round on,
+// and promise nothing before it.
+func TestNewCustomerWithoutASubscriptionIsNamedAtOnce(t *testing.T) {
+	d := newFirstDay(t, readmeMeters)
+	gone := d.subscribe(0, "gone", "flexible", "tokens")
+	d.ask(time.Minute, http.MethodDelete, "/v1/subscriptions/"+gone.ID, "invoice_now=true")
+	d.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying)
+		VALUES ('payer', 'cus_payer', true), ('gone', 'cus_gone', true), ('free', 'cus_free', false)`)
+	now := time.Since(d.zero)
+	for _, name := range []string{"payer", "payer", "unknown", "gone", "free"} {
+		d.enqueueTokens(now, name, 450)
+	}
+	d.confirm("a dispute", "hold", "1").wants(exitOK)
+	d.run("release", "1").wants(exitOK, "Unknown: weir has seen no subscription of cus_payer yet")
+	if got := d.awaited("cus_payer"); got != "not known yet" {
+		t.Errorf("before the first round, on the invoice: %s", got)
+	}
+	d.confirm("it is settled", "release", "1").wants(exitOK)
+
+	d.db.Exec(t, `UPDATE weir.payers SET noted_at = noted_at - interval '1 minute'`) // a round's time is a full second
+	d.env = append(d.env, "WEIR_RECONCILE_INTERVAL=1h")
+	d.sendAt(now)
+	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
+	d.run("status").wants(exitOK, "no subscription yet: some `tokens` of `cus_payer`.").omits("cus_gone", "cus_free")
+	d.env = d.env[:len(d.env)-1]
+	d.db.Exec(t, `UPDATE weir.audits SET next_at = now()`)
+
+	d.compareNow()
+	const named = "no subscription yet: 900 `tokens` of `cus_payer`, 450 `tokens` of `cus_unknown`."
+	d.run("status").wants(exitOK, named).omits("cus_gone", "cus_free")
+	d.asksNothing()
+	for _, name := range []string{"cus_payer", "cus_unknown"} {
+		d.run("explain", name).wants(exitOK, "weir expects no invoice", "had no subscription")
+	}
+	d.run("show", "1").wants(exitOK, "no invoice bills it")
+
+	d.subscribe(time.Since(d.zero), "payer", "flexible", "tokens")
+	d.configure("usage: {" + readmeMeters + ", unbilled: {free: [no_subscription]}}")
+	d.compareNow()
+	d.run("status").wants(exitOK).omits("no subscription yet")
+	d.asksNothing()
 }
 
 func TestCustomerWhoSubscribesAwaitsAnInvoice(t *testing.T) {

@@ -21,6 +21,10 @@ SELECT 't', ref, 'test', reason, jsonb_build_object('customer', 'cus_a', 'meter'
 	}
 	preview("id=1&id=2").has("2 items, but they would be quarantined again.", "nowhere", "abc", "(1 item); ")
 	preview("id=1&id=3").has("2 items, but 1 of them would be quarantined again.").lacks("and bill")
+	preview("id=3").has("and bill 5 seat_minutes, if the customer has got a subscription with a price.")
+	s.db.Exec(t, `
+INSERT INTO weir.periods (exporter, subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at)
+VALUES ('stripe', 'sub', 'si', now() - interval '1 day', now() + interval '9 days', 'cus_a', 'm', 'p', now(), false, true, now())`)
 	preview("id=3").has("This would requeue 1 item and bill 5 seat_minutes.")
 	preview("id=4").has("and bill 6 seat_minutes, if the cause is gone.")
 }

@@ -66,6 +66,8 @@ func (b *book) noteProspect(bill *Bill) {
 		bill.Open = false
 	case p.Gap != nil && p.Gap.Lasts && (bill.Open || p.Gap.Covers):
 		bill.NoInvoice = "The customer " + p.Gap.Why() + "."
+	case p.Unseen() && bill.CalendarMonth && bill.Open:
+		bill.Unseen = true
 	}
 }
 

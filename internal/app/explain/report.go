@@ -112,6 +112,8 @@ type Bill struct {
 	Cut time.Time `json:"period_ended_early,omitzero"`
 	// NoInvoice is a sentence that says why weir expects no invoice for other reasons, or "".
 	NoInvoice string `json:"no_invoice,omitempty"`
+	// Unseen means that the bill is open, and weir has seen no subscription of the customer yet.
+	Unseen bool `json:"no_subscription_seen,omitempty"`
 	// CalendarMonth means that weir doesn't know the billing period, and From and To only follow the calendar.
 	CalendarMonth bool `json:"calendar_month,omitempty"`
 	// Aggregate is that of the meter in weir, or the provider's formula for a producer's own items.

@@ -96,6 +96,8 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("%s used. The period ended early, at %s, and weir knows of no later one.", total, moment(b.Cut))
 	case b.NoInvoice != "":
 		said = fmt.Sprintf("%s used, and weir expects no invoice. %s", total, b.NoInvoice)
+	case b.Unseen:
+		said = fmt.Sprintf("%s used so far. weir has seen no subscription yet, so it doesn't know whether an invoice follows.", total)
 	case b.CalendarMonth && b.Open:
 		said = fmt.Sprintf("%s used so far. weir doesn't know the billing period yet, so the invoice may cover other days.", total)
 	case b.CalendarMonth:
@@ -121,6 +123,8 @@ func (b *Bill) Awaited() string {
 	switch {
 	case b.Free(), b.NoInvoice != "":
 		return "weir expects none"
+	case b.Unseen:
+		return "not known yet"
 	case b.Open:
 		return "after the billing period has ended"
 	}

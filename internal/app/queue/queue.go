@@ -21,6 +21,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/failover"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/machine"
@@ -54,6 +55,7 @@ func Sources(db DB, c *config.Config, slot string) []problem.Source {
 		providers.Inspector{DB: db, Lanes: c.Purposes(), OpenFrom: openFrom}.Sources(),
 		count.Inspector{DB: db, Meters: meters, Lanes: types, Questions: c.MeterQuestions, Meant: c.Means}.Sources(),
 		payers.Inspector{DB: db, View: c.Usage.CustomersView(), Meters: meters}.Sources(),
+		prospect.Sources(db),
 		subscription.Inspector{DB: db, Lanes: c}.Sources(),
 		c.Usage.Followed().Sources(db, c.Usage.Comparison),
 		reconcile.Inspector{DB: db, Lanes: slices.Collect(maps.Keys(types)), Counts: len(meters) > 0}.Sources(),

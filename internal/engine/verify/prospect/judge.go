@@ -28,7 +28,7 @@ const (
 
 	AllUnlined   Lateness = "unlined"       // it is in a Gap
 	SomeUnlined  Lateness = "some_unlined"  // a part is
-	MaybeUnlined Lateness = "maybe_unlined" // a part is in none yet, but follows one that lasts
+	MaybeUnlined Lateness = "maybe_unlined" // a part follows one that lasts, or its customer is Unseen
 )
 
 // outlooks has for each case how little it promises, and how a headline ends: with what speaks against a bill, or else
@@ -84,6 +84,7 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	const guess = "weir doesn't know the billing period. If that is a month,"
 	cut := slices.IndexFunc(all, func(p Prospect) bool { return !p.Cut.IsZero() })
 	gap := slices.IndexFunc(all, func(p Prospect) bool { return p.Gap != nil && p.Ended.IsZero() })
+	unseen := slices.IndexFunc(all, Prospect.Unseen)
 	switch left := first.Closes.Sub(now); {
 	case !slices.ContainsFunc(all, func(p Prospect) bool { return !p.Finalized }):
 		late := AllLate
@@ -102,6 +103,9 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	case cut >= 0:
 		return MaybeUnsubscribed, fmt.Sprintf("Unknown: the period of %s ended early, at %s, and weir knows of no later one.",
 			all[cut].Customer, moment(all[cut].Cut))
+	case unseen >= 0:
+		return MaybeUnlined, fmt.Sprintf("Unknown: weir has seen no subscription of %s yet. With monthly periods, the first "+
+			"invoice closes at %s, in %s.", cmp.Or(all[unseen].Customer, "the customer"), at, units.Age(left))
 	case slices.ContainsFunc(all, func(p Prospect) bool { return !p.Known }):
 		return "", fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
 	default:

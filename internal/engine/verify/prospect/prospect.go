@@ -1,8 +1,8 @@
 // Package prospect answers one question: will this usage be billed?
 //
-// The previews, an item's advice, the customer's page and weir explain ask it. It goes by what relays have
+// The overview, the previews, an item's advice, the customer's page and weir explain ask it. It goes by what relays have
 // stored of invoices, subscriptions and billing periods, and asks the provider nothing. So it may lag by a round, and its
-// words say what weir knows.
+// words say what weir knows: NO INVOICE IS PROMISED UNTIL WEIR HAS SEEN A SUBSCRIPTION.
 //
 // Read returns the facts about each usage, and Judge words those of several for a person who is about to send them.
 package prospect
@@ -45,6 +45,9 @@ WITH lines AS MATERIALIZED (
        AND mode = ANY ('{live,test}')
 )
 SELECT (SELECT to_json(gap) FROM (` + gapSQL + `) gap) AS gap,
+       EXISTS (SELECT FROM lines WHERE invoice <> '')
+       OR EXISTS (SELECT FROM weir.periods p
+                   WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C") AND p.item <> '') AS subscribed,
        EXISTS (SELECT FROM lines
                 WHERE ` + ledger.UndecidedSQL + ` AND (policy_until > now()) IS NOT TRUE
                   AND u.since >= period_start AND (u.since < period_end OR invoice = '' AND u.since = period_end)) AS undecided`
@@ -76,6 +79,8 @@ type Prospect struct {
 	Closes time.Time `json:"closes"`
 	// Known reports that Closes follows from the customer's billing period. Otherwise it assumes periods of a month.
 	Known bool `json:"known"`
+	// Subscribed reports that weir has seen a subscription of the customer, or an invoice for the meter, at any time.
+	Subscribed bool `json:"subscribed"`
 	// Finalized reports that weir has seen the invoice, which closed at that time.
 	Finalized bool `json:"finalized"`
 	// WrittenOff reports that what the invoice's line lacks is written off. Stays reports that it is known not to be
@@ -110,6 +115,9 @@ func (g *Gap) Why() string {
 	}
 	return fmt.Sprintf("%s at %s, and weir knows of no change since", unlined[g.Cause], moment(g.Until))
 }
+
+// Unseen reports whether nothing shows yet that the customer gets invoices at all.
+func (p Prospect) Unseen() bool { return !p.Subscribed && !p.Known }
 
 // Unbilled reports whether weir knows that no invoice awaits the usage.
 func (p Prospect) Unbilled() bool { return p.Unsubscribed || p.Gap != nil && p.Gap.Covers }
@@ -147,6 +155,7 @@ func Read(ctx context.Context, db, first fetch.DB, grace time.Duration, usage ..
 		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
 			own[i] = c
 		}
+		own[i].Subscribed = own[i].Subscribed || c.Subscribed
 		own[i].Gap = c.Gap
 		own[i].Undecided = c.Undecided
 	}

@@ -50,6 +50,8 @@ type Facts struct {
 
 	// Question is set for a gap that is a debt only until the seller says that its kind is free.
 	Question *Question `json:"Question,omitempty"`
+	// AwaitsSignUp is the usage of a gap that is too recent to be a debt, if its customer has never had a subscription.
+	AwaitsSignUp decimal.Decimal `json:"AwaitsSignUp,omitzero"`
 	// Misdated is the correction of a maximum that the line has billed, but that is dated before its price began.
 	Misdated decimal.Decimal `json:"Misdated,omitzero"`
 	// LastMinute is what a subscription's last line is owed of the minute in which the subscription has ended.

@@ -28,6 +28,8 @@ type unanswered struct {
 	items  int                   // of those debts
 	minor  []*unlinedUsage       // raises no question, but belongs to the amount of one
 	due    time.Time             // when the earliest usage that is too recent to tell no longer is; zero if none is
+	// awaitsSignUp means that it has such usage, or recent usage that is vouched for, and has never had a subscription.
+	awaitsSignUp bool
 }
 
 // planOf returns the plan of the subscriptions that have lasted at a time, as they are now.
@@ -90,6 +92,8 @@ func (a *surveyed) nearChange(at time.Time) bool {
 	})
 }
 
+func (a *surveyed) neverSubscribed() bool { return len(a.Subscriptions)+len(a.Lines) == 0 }
+
 // addUnvouched adds usage without a subscription or a price that the application hasn't said to be owed. saidFree
 // reports that it has said the opposite.
 func (s *survey) addUnvouched(u *unlinedUsage, saidFree bool) {
@@ -120,6 +124,7 @@ func (s *survey) addFreeOrQuestioned(u *unlinedUsage) {
 		s.add(u)
 	case due.After(read) && !outlasts:
 		a.due = ledger.Earlier(cmp.Or(a.due, due), due)
+		a.awaitsSignUp = a.neverSubscribed()
 		s.add(u)
 	case a.nearChange(u.At) && !outlasts || !s.usage(u.Entry).Amount.IsPositive():
 		a.minor = append(a.minor, u)
@@ -180,7 +185,8 @@ func (c *Surveyor) leaveOutClocks(ctx context.Context, s *survey) {
 	suspects := map[string]bool{}
 	for of, a := range s.accounts {
 		named := slices.ContainsFunc(s.stored[of.Customer], func(r *verdict.Result) bool { return r.Facts.Question != nil })
-		if a.raised[settle.NoSubscription] && c.Subscriptions[of.Customer] == nil && !named {
+		isNew := a.awaitsSignUp && len(s.stored[of.Customer]) == 0
+		if (a.raised[settle.NoSubscription] && !named || isNew) && c.Subscriptions[of.Customer] == nil {
 			suspects[of.Customer] = true
 		}
 	}

@@ -245,6 +245,9 @@ func (c *Surveyor) keep(ctx context.Context, s *survey) error {
 			}
 			coverMisdated(g, of, s.stored[of.Customer])
 			r.JudgeUnlined(g)
+			if a.awaitsSignUp && g.Cause == settle.Unsubscribed {
+				r.Facts.AwaitsSignUp = g.Total
+			}
 			for _, it := range a.carries {
 				r.NoteCarry(it)
 			}

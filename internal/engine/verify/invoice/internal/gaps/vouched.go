@@ -85,6 +85,10 @@ func (c *Surveyor) addClaims(ctx context.Context, s *survey, claims []*unlinedUs
 		case due.After(seen.Read):
 			early[u.Customer] = true
 			seen.Due = ledger.Earlier(cmp.Or(seen.Due, due), due)
+			if a := s.of(u.Customer, u.Entry.Meter); a.neverSubscribed() { // no debt yet, but nothing may promise an invoice
+				a.awaitsSignUp = true
+				s.add(u)
+			}
 		default:
 			failed[u.Customer] = true
 			u.Place = settle.Place{Cause: ifPaying}
