@@ -24,6 +24,7 @@ func needsOf(f *Flow, s *monitor.Safety, queue *Waiting, invoices []problem.Case
 		reported(f), deadRelays(f), slotAtRisk(f), unverifiable(f), polling(f))...)
 	all = slices.DeleteFunc(all, f.followsFromPause)
 	all = append(all, waitsBeforeItems(f, all)...)
+	all = slices.DeleteFunc(all, func(p problem.Case) bool { return repeatsDoubling(p, s.Problems) })
 	f.noteFailoverEffects(all)
 	f.rank(all)
 	return all

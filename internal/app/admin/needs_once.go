@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/deliver"
 	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
 )
@@ -100,6 +101,14 @@ func (f *Flow) followsFromPause(p problem.Case) bool {
 		return l.Paused.Paused == schedule.Unauthorized
 	}
 	return p.Is(reconcile.SumsUnread, periods.Failing, cutover.WatchFails, job.Overdue)
+}
+
+// repeatsDoubling reports whether a problem says only that a lane holds usage, whose customer another one names.
+func repeatsDoubling(p problem.Case, others []problem.Case) bool {
+	names := func(other problem.Case) bool {
+		return other.Is(payers.Doubling) && other.Fails() && other.Lane == p.Lane
+	}
+	return p.Is(deliver.Doubled) && slices.ContainsFunc(others, names)
 }
 
 // joinMeters returns the problems, with one for all meters that have the same problem and the same fix. That one keeps the

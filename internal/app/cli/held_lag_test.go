@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -48,6 +49,39 @@ func TestHeldUsageIsNoLagAndHidesNone(t *testing.T) {
 			w.awaitLag(func(seconds float64) bool { return seconds == 0 })
 			d.has("cus_other 1", sentSQL)
 			d.comesToSay("doctor", "cus_twice has the subscriptions")
+		})
+	}
+}
+
+// The round that finds the second subscription comes before the usage, and the next one is an hour away.
+func TestUsageThatIsHeldBetweenRoundsIsShownOnceWithItsAmount(t *testing.T) {
+	pgtest.Long(t)
+	for name, record := range waysIn {
+		t.Run(name, func(t *testing.T) {
+			d := newFirstDay(t, readmeMeters)
+			d.subscribe(0, "twice", "flexible", "tokens")
+			d.subscribe(time.Hour, "twice", "flexible", "tokens")
+			d.work()
+			d.db.Exec(t, `UPDATE weir.audits SET next_at = now() + interval '1 hour' WHERE kind = 'periods/stripe'`)
+			d.env = append(d.env, "WEIR_RECONCILE_INTERVAL=1h")
+			w := watchRelay(d.cli)
+			record(d, time.Since(d.zero), "twice", 100)
+			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
+			record(d, time.Since(d.zero), "twice", 200) // as raw usage, it gathers behind the parked item
+			d.db.Exec(t, anHourPassesSQL)
+			pgtest.Eventually(t, 2*time.Minute, func() error {
+				queue := w.get(w.console + "/queue")
+				if !strings.Contains(queue, "300 of tokens waits") || !strings.Contains(w.get(w.metrics+"/metrics"), `severity="ticket"`) {
+					return fmt.Errorf("the console or the gauge lacks the ticket:\n%s", mainOf(queue))
+				}
+				return nil
+			})
+			w.outputs().showOnce(t, hold{code: "payers.two_subscriptions", amount: "300"})
+			d.run("status", "--json").omits("delayed.doubled")
+
+			record(d, time.Since(d.zero), "twice", 7)
+			d.comesToSay("explain cus_twice", "307 less  two subscriptions or prices would each bill it")
+			d.run("explain", "cus_twice").wants(exitOK, "payers.two_subscriptions").omits(" 300 ", " 100 ")
 		})
 	}
 }

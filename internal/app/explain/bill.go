@@ -17,6 +17,10 @@ func (b *book) tally() (t *tally) {
 		t = b.amounts()
 	}
 	t.Steps.add(b.nameless(), t.Sent.Sub(t.Steps.after(t.Total)))
+	if unsent := t.Steps.of(Unsent); !b.doubled.IsZero() {
+		t.Steps = slices.DeleteFunc(t.Steps, func(s Step) bool { return s.Code == Unsent })
+		t.Steps.addFor(Unsent, "two subscriptions or prices would each bill it, so weir holds it: see weir status", unsent)
+	}
 	t.Steps = t.Steps.worded(b.provider)
 	return t
 }

@@ -24,6 +24,7 @@ type book struct {
 	line     *line             // of the span, or nil
 	formula  string            // the provider's, if a line has told it
 	prospect prospect.Prospect // zero if it has a line
+	doubled  time.Time         // since when two subscriptions would bill its usage; zero if they wouldn't
 
 	now      time.Time
 	provider string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/machine"
 )
@@ -71,7 +72,7 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 	if err := r.sources.readUnbilled(ctx); err != nil {
 		return nil, err
 	}
-	r.addUnbilled(c, q, r.sources)
+	r.addUnbilled()
 	if err := r.readTables(ctx); err != nil {
 		return nil, err
 	}
@@ -200,7 +201,26 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 			return err
 		}
 	}
+	if err := r.readHolds(ctx); err != nil {
+		return err
+	}
 	return r.readProspects(ctx)
+}
+
+// readHolds finds the books whose usage is held, since two subscriptions would bill it.
+func (r *reader) readHolds(ctx context.Context) error {
+	states, err := periods.States(ctx, r.sources.read()[0].Pool)
+	for _, s := range states {
+		for _, hold := range s.Holds() {
+			for _, b := range r.books {
+				named := slices.Contains(r.aliases.of(b.account), hold.Customer)
+				if named && b.lane == s.Lane && b.meter == hold.Event && hold.Since.Before(b.To) {
+					b.doubled = hold.Since
+				}
+			}
+		}
+	}
+	return err
 }
 
 // readProspects asks whether an invoice awaits the end of each book. The first database knows all subscriptions.

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // readUnbilled reads each database's unbilled usage, once. If that fails, the report goes on and says so.
@@ -26,23 +27,41 @@ func (s sources) hasUnbilled(tenant string) bool {
 }
 
 // addUnbilled sets Report.Unbilled, and says in each bill what its total may lack.
-func (r *Report) addUnbilled(c Config, q Query, s sources) {
+func (r *reader) addUnbilled() {
 	var parts []unbilled.Part
-	for _, d := range s.read() {
+	for _, d := range r.sources.read() {
 		parts = append(parts, d.unbilled.PartsOf(d.tenants, r.Customers)...)
 		if d.unbilledErr != nil {
 			note := "Usage that waits for a person may be missing here: " + pgerr.Text(d.unbilledErr) + "."
 			r.Notes = ledger.Names(r.Notes, []string{note})
 		}
 	}
-	if q.Meter != "" {
-		parts = c.ofMeter(parts, q.Meter)
+	if r.q.Meter != "" {
+		parts = r.config.ofMeter(parts, r.q.Meter)
 	}
+	r.updateDoubled(parts)
 	r.Unbilled = unbilled.Add(parts)
 	for _, b := range r.Bills {
-		missing := unbilled.Add(c.ofMeter(parts, b.Meter)).Uncounted()
+		missing := unbilled.Add(r.config.ofMeter(parts, b.Meter)).Uncounted()
 		if len(missing) > 0 {
 			b.Summary += " Not included, of this or another period: " + strings.ReplaceAll(missing.Words(), "`", "") + "."
+		}
+	}
+}
+
+// updateDoubled gives the usage that is held for two subscriptions the amount of its bill, if that has all of it. The
+// overview's amount is some seconds older, and a busy customer's page would show both.
+func (r *reader) updateDoubled(parts []unbilled.Part) {
+	for n, b := range r.books {
+		unsent := r.Bills[n].Steps.of(Unsent).Neg()
+		if !b.has(b.doubled) || !b.has(b.now) || unsent.IsZero() || b.levelled() {
+			continue
+		}
+		for i, p := range parts {
+			ofMeter := p.Meter == b.meter || r.config.Events[p.Meter] == b.meter
+			if p.Reason == payers.Doubling.Code && p.Customer == b.customer && ofMeter {
+				parts[i].Quantity = unbilled.QuantityOf(unsent.String())
+			}
 		}
 	}
 }

@@ -47,6 +47,7 @@ func usageReader(db machine.DB, all shards.Set, lane string, records reconcile.R
 				waiting.add(e)
 			}
 		})
+		used.Formula = string(meters[event].Formula)
 		used.Sent = sent.sum(meters[event].Formula)
 		used.Waiting = waiting.sum(meters[event].Formula)
 		return used, err

@@ -14,7 +14,7 @@ import (
 
 // laneOverlap is a customer who has two subscriptions on a meter of a lane.
 type laneOverlap struct {
-	lane string
+	state periods.State
 	periods.Overlap
 }
 
@@ -27,7 +27,7 @@ func openOverlaps(ctx context.Context, db *admin.Database) (all []laneOverlap, _
 			return nil, err
 		}
 		for _, o := range overlaps {
-			all = append(all, laneOverlap{lane: s.Lane, Overlap: o})
+			all = append(all, laneOverlap{state: s, Overlap: o})
 		}
 	}
 	return all, err
@@ -44,14 +44,18 @@ func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, a
 		if o.Customer != customer {
 			continue
 		}
-		selection := o.Dismissal(o.lane)
+		selection := o.Dismissal(o.state.Lane)
 		scope := "The warning returns if the customer gets another subscription on the meter. If your plan has both " +
 			"prices on purpose, use --all-customers."
 		if allCustomers {
-			selection = o.PlanDismissal(o.lane)
+			selection = o.PlanDismissal(o.state.Lane)
 			scope = "No customer with the same prices will raise the warning, now or later."
 		}
-		warning := payers.DoubledWarning(o.lane, o.Overlap).Text
+		counted, err := payers.CountHeld(ctx, first, o.state, o.Overlap)
+		if err != nil {
+			return err
+		}
+		warning := payers.DoubledWarning(o.state.Lane, o.Overlap).Text // further usage must not spoil the token
 		done, err := action.TryList(ctx, &a.Action, first, selection, func(pgx.Tx) ([]string, error) {
 			return []string{warning}, nil // the record is the dismissal
 		})
@@ -59,7 +63,7 @@ func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, a
 			return err
 		}
 		w := a.Result(done)
-		w.Say("The %s.", warning)
+		w.Say("The %s.", payers.DoubledWarning(o.state.Lane, counted).Text)
 		w.Say("If you dismiss this, relays send what they hold, each price bills all of the usage, and weir accepts "+
 			"such invoices. %s", scope)
 		a.Conclude(w, "The warning is dismissed.")

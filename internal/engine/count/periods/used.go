@@ -11,6 +11,8 @@ import (
 type Used struct {
 	Sent    decimal.Decimal `json:"sent,omitzero"`
 	Waiting decimal.Decimal `json:"waiting,omitzero"`
+	// Formula is how the provider adds up the meter's events.
+	Formula string `json:"formula,omitempty"`
 	// Known is false if it wasn't added up.
 	Known bool `json:"known,omitempty"`
 }

@@ -1,6 +1,7 @@
 package payers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,9 +34,14 @@ func withoutAmount(p problem.Case) problem.Case {
 // and one note for each kind that needs no answer. It leaves out what somebody has dismissed.
 func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []problem.Case, _ error) {
 	overlaps, err := s.OpenOverlaps(ctx, db)
+	describe := func(o periods.Overlap) {
+		o, uncounted := CountHeld(ctx, db, s, o) // if that fails, the round's amounts have to do
+		err = cmp.Or(err, uncounted)
+		all = append(all, DoubledWarning(s.Lane, o))
+	}
 	doubled := slices.DeleteFunc(slices.Clone(overlaps), func(o periods.Overlap) bool { return !o.NeedsAnswer() })
 	for _, o := range doubled[:min(len(doubled), doubledNamed)] {
-		all = append(all, DoubledWarning(s.Lane, o))
+		describe(o)
 	}
 	if rest := len(doubled) - doubledNamed; rest > 0 {
 		p := Doubling.New("settle the customers that are named, and the next ones will be",
@@ -48,7 +54,7 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []problem
 		case o.NeedsAnswer():
 		case !named:
 			notes[o.Spare.Why] = len(all)
-			all = append(all, DoubledWarning(s.Lane, o))
+			describe(o)
 		case !strings.HasSuffix(all[i].Text, othersToo):
 			all[i].Text += othersToo
 		}
