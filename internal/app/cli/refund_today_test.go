@@ -26,9 +26,10 @@ func TestGuideRefundsToday(t *testing.T) {
 	compare, writeOff := strings.Fields(steps[0])[1:], strings.Fields(steps[1])[1:]
 	const cause = " -30000 accepted after the invoice was fixed"
 	d.run(compare...).wants(exitFindings, "30000 too much", cause)
-	d.run("invoices", "late").wants(exitFindings, cause).omits("+30000")
+	d.run("invoices", "late").wants(exitFindings, "30000 billed too much;"+cause).omits("+30000")
 	at := d.zero.Add(time.Hour).UTC().Format(time.RFC3339)
-	d.run("explain", "cus_42", "--at", at).wants(exitOK, "Late correction", "30,000 more").omits("+30,000")
+	d.run("explain", "cus_42", "--at", at).wants(exitOK, "Billed too much", "30,000 more  a correction of -30,000").
+		omits("+30,000", "Late correction")
 
 	d.yes(append(writeOff, "--reason", "a refund")...).wants(exitOK, "-30000", "written off")
 	d.run(writeOff...).wants(exitFailed, "no unsettled line")

@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,6 +56,27 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 	p.line("in_4", "cus_4", 30, verdict.Result{Status: verdict.Differs, Expected: known(37), Difference: known(-7),
 		Causes: []verdict.Cause{{Code: verdict.Late, Quantity: decimal.NewFromInt(-7), Items: 1, Examples: []int64{43}, Databases: []string{"us"}}}})
 	p.get("/invoices").has("us/43")
+}
+
+// No page asks for a decision that the policy is about to make, and each names the correction with its own sign.
+func TestCorrectionThatIsLeftToThePolicyNeedsNobody(t *testing.T) {
+	p := newPlant(t)
+	known := func(n int64) decimal.NullDecimal { return decimal.NewNullDecimal(decimal.NewFromInt(n)) }
+	late := verdict.Cause{Code: verdict.Late, Quantity: decimal.NewFromInt(30_000), Why: "accepted after the invoice was fixed"}
+	p.line("in_1", "cus_1", 50_000, verdict.Result{
+		Status: verdict.Differs, Expected: known(20_000), Difference: known(30_000), Causes: []verdict.Cause{late},
+	})
+	p.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('acme', 'cus_1')`)
+	const linkToQueue = `/queue">1</a>`
+	p.get("/customer?q=in_1").has("needs a decision", "30,000 waits for a decision")
+	p.get("/customer").find("(" + linkToQueue + ")")
+
+	p.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = now() + interval '1 hour'`)
+	p.get("/customer?q=in_1").has("a correction of -30,000", "about to be settled", "left to the policy").lacks("a decision")
+	p.get("/invoices").has("The policy is about to settle", "0 different, 1 left to the policy", "-30,000 accepted").lacks("a decision")
+	if page := p.get("/customer"); strings.Contains(page.HTML, linkToQueue) {
+		t.Error("the list of tenants leads to a queue that doesn't have the line")
+	}
 }
 
 // The count and the list agree about a line that only announces the period ahead.

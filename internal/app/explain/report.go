@@ -94,6 +94,8 @@ type Listed struct {
 	Status   verdict.Status  `json:"status"`
 	// Unsettled means that the line has a difference about which nobody has decided.
 	Unsettled bool `json:"unsettled"`
+	// Settling means that the standing policy is about to, so that it waits for no person.
+	Settling bool `json:"settling,omitempty"`
 }
 
 // Bill is one customer's usage of one of the provider's meters in one billing period.

@@ -115,7 +115,10 @@ func (r *reader) frame() {
 	}
 	for _, l := range r.lines {
 		if l.Invoice != "" && !l.ahead() && len(r.Invoices) < mostListed {
-			r.Invoices = append(r.Invoices, Listed{l.Invoice, l.account.meter, l.Start.UTC(), l.End.UTC(), l.Quantity, l.Status, l.Unsettled})
+			r.Invoices = append(r.Invoices, Listed{
+				Invoice: l.Invoice, Meter: l.account.meter, From: l.Start.UTC(), To: l.End.UTC(),
+				Quantity: l.Quantity, Status: l.Status, Unsettled: l.Unsettled, Settling: l.Settling,
+			})
 		}
 	}
 	r.Tenants, r.Unread = ledger.Names(r.Tenants), r.sources.unread()

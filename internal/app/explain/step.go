@@ -102,6 +102,19 @@ var wordings = []wording{
 	{Unexplained, true, "Unexplained", "weir's records don't account for it"},
 }
 
+// forCorrection returns the words for a step of negative usage. One that an invoice lacks makes it larger, so its name
+// must say what happens to the invoice, and only its reason has the usage's own sign.
+func (w wording) forCorrection(quantity decimal.Decimal) wording {
+	switch {
+	case w.code == Late && quantity.IsPositive():
+		w.name = "Billed too much"
+		w.why = "a correction of " + Number(quantity.Neg()) + " reached PROVIDER too late for this invoice"
+	case w.code == Carried && quantity.IsNegative():
+		w.why = "a credit for an earlier period, whose invoice had too much"
+	}
+	return w
+}
+
 func position(code Code) int {
 	return slices.IndexFunc(wordings, func(w wording) bool { return w.code == code })
 }
@@ -151,12 +164,10 @@ func (s Steps) worded(provider string) Steps {
 	for _, step := range s {
 		w := wordings[position(step.Code)]
 		if step.Why == "" {
+			w = w.forCorrection(step.Quantity)
 			step.Why = strings.ReplaceAll(w.why, "PROVIDER", provider)
 		}
 		step.Name, step.Attention = strings.ReplaceAll(w.name, "PROVIDER", provider), w.attention
-		if step.Code == Late && step.Quantity.IsPositive() {
-			step.Name = "Late correction"
-		}
 		out = append(out, step)
 	}
 	slices.SortFunc(out, func(a, b Step) int {

@@ -89,6 +89,9 @@ func printLate(w kit.Text, lines []LateLine) {
 	t := w.Table("CUSTOMER", "METER", "INVOICE", "FROM", "TO", "UNBILLED", "MISSED", "WHY")
 	for _, l := range lines {
 		var why []string
+		if l.Amount.IsNegative() {
+			why = append(why, l.Amount.Neg().String()+" billed too much")
+		}
 		for _, c := range l.Causes {
 			why = append(why, invoice.CauseText(c))
 		}

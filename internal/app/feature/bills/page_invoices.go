@@ -58,6 +58,8 @@ func (p *invoicesPage) Headline() string {
 		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", web.Number(t.Differing()))
 	case t.Unpriced > 0:
 		return "Some usage is on no invoice, since it has no subscription or no price."
+	case t.Settling > 0:
+		return "The policy is about to settle every difference that is open."
 	case t.Settled > 0:
 		return "Every difference that weir has found is settled."
 	case t.Equal > 0:
@@ -72,7 +74,7 @@ type option struct{ Value, Label string }
 // Results returns the choices for the parameter status.
 func (*invoicesPage) Results() []option {
 	return []option{
-		{Value: "unsettled", Label: "needs a decision"},
+		{Value: "unsettled", Label: "not settled yet"},
 		{Value: "differs", Label: "differs"},
 		{Value: "not_compared", Label: "not compared"},
 		{Value: "equal", Label: "equal"},

@@ -79,7 +79,7 @@ WITH RECURSIVE counted (source, key, n) AS (
 )
 SELECT key, coalesce((SELECT min(tenant_name) FROM weir.customers WHERE tenant_key = key), '') AS name, c.customers,
        (SELECT count(*) FROM weir.invoice_lines l
-         WHERE ` + ledger.UndecidedSQL + ` AND l.customer = ANY (c.customers || key)) AS unsettled,
+         WHERE ` + ledger.NeedsPersonSQL + ` AND l.customer = ANY (c.customers || key)) AS unsettled,
        CASE WHEN e.recent OR key IN (SELECT key FROM known) THEN key ELSE e.customers[1] END AS lookup,
        EXISTS (SELECT FROM (TABLE last_items UNION ALL TABLE last_packs) l WHERE n > $4::integer) AS partial
   FROM page

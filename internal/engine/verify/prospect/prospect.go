@@ -49,7 +49,7 @@ SELECT (SELECT to_json(gap) FROM (` + gapSQL + `) gap) AS gap,
        OR EXISTS (SELECT FROM weir.periods p
                    WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C") AND p.item <> '') AS subscribed,
        EXISTS (SELECT FROM lines
-                WHERE ` + ledger.UndecidedSQL + ` AND (policy_until > now()) IS NOT TRUE
+                WHERE ` + ledger.NeedsPersonSQL + `
                   AND u.since >= period_start AND (u.since < period_end OR invoice = '' AND u.since = period_end)) AS undecided`
 
 // unlined says for each cause of a gap why no invoice bills its usage.
