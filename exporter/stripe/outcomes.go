@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -58,7 +59,7 @@ func checkTimestamp(t, now time.Time) *exporter.Outcome {
 	}
 	return &exporter.Outcome{
 		Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, After: early + time.Second,
-		Code: "timestamp_ahead", Detail: "the usage of " + t.UTC().Format(time.RFC3339) + " is in the future: it is sent when its time comes",
+		Code: onpurpose.DatedAhead, Detail: "the usage of " + t.UTC().Format(time.RFC3339) + " is in the future: it is sent when its time comes",
 	}
 }
 
@@ -72,8 +73,8 @@ var codes = []string{
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
 	"payload_invalid", "period_buffered", "timestamp_window",
 	// Waiting, or not sent again.
-	"combinations_unread", "meters_unread", "original_open", "original_uncertain", "original_unread", "paced", "past_horizon", "timestamp_ahead",
-	"earlier_level", "order_unread", "two_subscriptions", codeUnvouched,
+	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", "two_subscriptions", codeUnvouched,
+	onpurpose.OriginalOpen, onpurpose.OriginalUncertain, onpurpose.EarlierLevel, onpurpose.DatedAhead,
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",
 	"parameter_unknown", "rate_limit", "resource_missing", "secret_key_required",

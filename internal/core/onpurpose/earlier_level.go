@@ -44,7 +44,7 @@ SELECT id, extract(epoch FROM greatest(next_attempt_at - clock_timestamp(), '0')
            AND o.id < $1
            AND (o.exporter, o.destination_account, o.mode, o.payload ->> 'customer') = ($3, $4, $5, $6)
            AND (o.payload ->> 'meter' = $7 OR o.payload ->> 'feature' = ANY ($8::text[]))
-           AND CASE WHEN d.open THEN (starts_with(d.last_error, 'timestamp_ahead')
+           AND CASE WHEN d.open THEN (` + codeSQL + ` = '` + DatedAhead + `'
                                       AND d.next_attempt_at > now() + interval '1 minute') IS NOT TRUE
                     ELSE d.accepted_at IS NOT NULL AND NOT $9 END
          ORDER BY o.inserted_at DESC, o.id DESC
