@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 )
 
@@ -103,7 +104,7 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		}
 	}
 	if unreadable > 0 {
-		note("The figures lack %s whose value or time can't be read.", counted(unreadable, "item"))
+		note("The figures lack %s whose value or time can't be read.", units.Plural(unreadable, "item"))
 	}
 	if slices.ContainsFunc(b.items, func(i *items) bool { return i.kind == copied }) {
 		note("This includes copies of usage that is billed elsewhere, for a destination that doesn't invoice them.")

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // EventType says what a line of an export is.
@@ -212,7 +214,7 @@ func (x *export) closing() []Event {
 		sum = "as on invoice " + i.ID
 	}
 	status := fmt.Sprintf("Complete, with %s for %s. The column billed adds up to %s, %s.",
-		counted(x.events, "line"), x.bill.Period(), Number(x.billed), sum)
+		units.Plural(x.events, "line"), x.bill.Period(), Number(x.billed), sum)
 	return append(lines, Event{Type: EventsEnd, Status: status})
 }
 
@@ -248,7 +250,7 @@ func (x *export) closeUsed() (lines []Event) {
 		switch {
 		case found.rows < all.rows:
 			line.Status = fmt.Sprintf("weir has counted %s on this day, and no longer keeps %s. This is their sum.",
-				counted(all.rows, "row"), counted(all.rows-found.rows, "row"))
+				units.Plural(all.rows, "row"), units.Plural(all.rows-found.rows, "row"))
 		case lacks.IsZero():
 			continue
 		case all.rows == 0 && b.sources[0].lostWindows(d.Day):
@@ -275,7 +277,7 @@ func (x *export) goneOfAll() string {
 	if found >= x.bill.Rows {
 		return ""
 	}
-	gone := fmt.Sprintf("weir has counted %s, and no longer keeps %s.", counted(x.bill.Rows, "row"), counted(x.bill.Rows-found, "row"))
+	gone := fmt.Sprintf("weir has counted %s, and no longer keeps %s.", units.Plural(x.bill.Rows, "row"), units.Plural(x.bill.Rows-found, "row"))
 	if found > 0 {
 		gone += " The days before " + first.Format("2 Jan 2006") + " are gone."
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/collect/follow"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
@@ -28,12 +29,16 @@ type source struct {
 	confirmed []*items // by the provider's sums, for each hour; only if the selection skips items
 
 	unbilled    unbilled.Usage
-	unbilledErr error
+	comparisons []follow.Comparison
+	takenBack   []takenFromBill
+	notes       []string // about those of the three that couldn't be read
+}
 
-	comparisons    []follow.Comparison
-	comparisonsErr error
-	takenBack      []takenFromBill
-	takenBackErr   error
+// goOnWithout notes that a part couldn't be read, unless err is nil. The database stays in the report.
+func (d *source) goOnWithout(note string, err error) {
+	if err != nil {
+		d.notes = append(d.notes, note+": "+pgerr.Text(err)+".")
+	}
 }
 
 // surroundings is what a database knows before the usage is read.

@@ -86,7 +86,7 @@ func (b *book) repriced() bool {
 }
 
 // followsALine reports whether the comparison has found a line before the book's in its billing period.
-func (b *book) followsALine() bool { return b.line != nil && !b.line.facts.Follows.End.IsZero() }
+func (b *book) followsALine() bool { return b.line != nil && !b.line.Facts.Follows.End.IsZero() }
 
 func byLast(a, b *items) int { return a.last.Compare(b.last) }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 )
@@ -199,16 +200,16 @@ func (t *trail) read(ctx context.Context, c *cursor, page *Rows, hide []string) 
 }
 
 func (r *Rows) summary() string {
-	found := counted(r.Found, "row")
+	found := units.Plural(r.Found, "row")
 	switch {
 	case r.Next != "" && r.Counted != nil:
-		return fmt.Sprintf("Found %s so far. weir has counted %s in this hour.", found, counted(*r.Counted, "row"))
+		return fmt.Sprintf("Found %s so far. weir has counted %s in this hour.", found, units.Plural(*r.Counted, "row"))
 	case r.Next != "":
 		return fmt.Sprintf("Found %s so far. There may be more.", found)
 	case r.Counted == nil:
 		return fmt.Sprintf("weir still has %s of this hour.", found)
 	case r.Found < *r.Counted:
-		return fmt.Sprintf("weir has counted %s in this hour, and no longer keeps %s. The totals include them.", counted(*r.Counted, "row"), counted(*r.Counted-r.Found, "row"))
+		return fmt.Sprintf("weir has counted %s in this hour, and no longer keeps %s. The totals include them.", units.Plural(*r.Counted, "row"), units.Plural(*r.Counted-r.Found, "row"))
 	case r.Found == 0:
 		return "This hour has no rows."
 	}

@@ -51,7 +51,7 @@ func (r *reader) sort(c *calendar) {
 	}
 	for _, l := range r.lines {
 		b := of(l.account)
-		b.lines, b.formula = append(b.lines, l), cmp.Or(b.formula, l.facts.Formula)
+		b.lines, b.formula = append(b.lines, l), cmp.Or(b.formula, string(l.Facts.Formula))
 	}
 	for a, all := range whole {
 		meter := a.meter
@@ -122,6 +122,9 @@ func (r *reader) frame() {
 		}
 	}
 	r.Tenants, r.Unread = ledger.Names(r.Tenants), r.sources.unread()
+	for _, d := range r.sources.read() {
+		r.Notes = ledger.Names(r.Notes, d.notes)
+	}
 	if first := r.sources.all[0]; first.err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("Invoices may be missing here: database %s keeps them, and can't be read.", first.Label))
 	}

@@ -3,9 +3,6 @@ package explain
 import (
 	"context"
 	"time"
-
-	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // Table says how an application's table last compared with the usage that it feeds to a meter. That is of all tenants.
@@ -22,18 +19,15 @@ type Table struct {
 
 // readTables sets Report.Tables, from the databases that have the tenants. If that fails, the report says so.
 func (r *reader) readTables(ctx context.Context) error {
-	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
+	err := r.sources.each(ctx, func(ctx context.Context, d *source) (err error) {
 		hasUsage := len(r.sources.all) == 1 || len(d.windows) > 0
 		if d.ReadComparisons != nil && hasUsage {
-			d.comparisons, d.comparisonsErr = d.ReadComparisons(ctx)
+			d.comparisons, err = d.ReadComparisons(ctx)
+			d.goOnWithout("Whether the application's tables agree with this usage is unknown", err)
 		}
 		return nil
 	})
 	for _, d := range r.sources.read() {
-		if d.comparisonsErr != nil {
-			note := "Whether the application's tables agree with this usage is unknown: " + pgerr.Text(d.comparisonsErr) + "."
-			r.Notes = ledger.Names(r.Notes, []string{note})
-		}
 		for _, c := range d.comparisons {
 			if r.q.Meter != "" && r.q.Meter != c.Meter && r.q.Meter != r.config.Events[c.Meter] {
 				continue

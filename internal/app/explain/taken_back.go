@@ -9,9 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/ledger"
 )
 
 // TakenBack is usage that was billed twice for rows of a followed table, and that the comparison has taken back once.
@@ -47,20 +45,17 @@ func (r *reader) readTakenBack(ctx context.Context) error {
 		begins = append(begins, b.From)
 		ends = append(ends, b.To)
 	}
-	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
+	err := r.sources.each(ctx, func(ctx context.Context, d *source) (err error) {
 		if len(d.comparisons) > 0 && len(r.Bills) > 0 {
 			rows := fetch.Rows(ctx, d.Pool, "read weir.repeated_usage", takenBackSQL, d.tenants, begins, ends)
-			d.takenBack, d.takenBackErr = fetch.Fields(rows, func(t *takenFromBill) []any {
+			d.takenBack, err = fetch.Fields(rows, func(t *takenFromBill) []any {
 				return []any{&t.bill, &t.Table, &t.Tenant, &t.Meter, &t.Quantity, &t.Rows}
 			})
+			d.goOnWithout("Whether weir has taken back usage that was billed twice is unknown", err)
 		}
 		return nil
 	})
 	for _, d := range r.sources.read() {
-		if d.takenBackErr != nil {
-			note := "Whether weir has taken back usage that was billed twice is unknown: " + pgerr.Text(d.takenBackErr) + "."
-			r.Notes = ledger.Names(r.Notes, []string{note})
-		}
 		for _, t := range d.takenBack {
 			b := r.Bills[t.bill]
 			ofMeter := b.Meter == t.Meter || b.Meter == r.config.Events[t.Meter]

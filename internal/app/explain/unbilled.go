@@ -5,17 +5,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 )
 
 // readUnbilled reads each database's unbilled usage, once. If that fails, the report goes on and says so.
 func (s sources) readUnbilled(ctx context.Context) error {
-	return s.each(ctx, func(ctx context.Context, d *source) error {
-		if d.ReadUnbilled != nil && d.unbilled == nil && d.unbilledErr == nil {
-			d.unbilled, d.unbilledErr = d.ReadUnbilled(ctx)
+	return s.each(ctx, func(ctx context.Context, d *source) (err error) {
+		if d.ReadUnbilled != nil && d.unbilled == nil && d.notes == nil {
+			d.unbilled, err = d.ReadUnbilled(ctx)
+			d.goOnWithout("Usage that waits for a person may be missing here", err)
 		}
 		return nil
 	})
@@ -31,10 +30,6 @@ func (r *reader) addUnbilled() {
 	var parts []unbilled.Part
 	for _, d := range r.sources.read() {
 		parts = append(parts, d.unbilled.PartsOf(d.tenants, r.Customers)...)
-		if d.unbilledErr != nil {
-			note := "Usage that waits for a person may be missing here: " + pgerr.Text(d.unbilledErr) + "."
-			r.Notes = ledger.Names(r.Notes, []string{note})
-		}
 	}
 	if r.q.Meter != "" {
 		parts = r.config.ofMeter(parts, r.q.Meter)

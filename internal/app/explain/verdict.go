@@ -46,7 +46,7 @@ func (l *line) parts() []verdict.Cause {
 		return cmp.Compare(showings[b.Code].place, showings[a.Code].place)
 	})
 	for i, c := range possible {
-		if l.facts.Formula == "last" || i == len(possible)-1 { // a line has one level, so one cause
+		if l.Facts.Formula == "last" || i == len(possible)-1 { // a line has one level, so one cause
 			c.Quantity = rest
 		} else {
 			c.Quantity = settle.Common(c.Quantity, rest)
@@ -69,7 +69,7 @@ func (l *line) unaccepted() (lacks reach) {
 
 // quantityFor returns what the line would show for some usage, as the comparison has read it.
 func (l *line) quantityFor(usage decimal.Decimal) decimal.Decimal {
-	switch f := l.facts; {
+	switch f := l.Facts; {
 	case usage.IsNegative() && l.Quantity.IsZero():
 		return decimal.Zero
 	case f.Divided && f.Line.DivideBy > 1:
@@ -80,7 +80,7 @@ func (l *line) quantityFor(usage decimal.Decimal) decimal.Decimal {
 
 // mayRoundAway reports whether a difference is too small for the line to show.
 func (l *line) mayRoundAway(difference decimal.Decimal) bool {
-	f := l.facts.Line
+	f := l.Facts.Line
 	truncated := f.Truncated && difference.IsNegative() && difference.GreaterThan(decimal.NewFromInt(-1))
 	rounded := difference.LessThan(f.Less) && difference.Neg().LessThan(f.More)
 	return difference.Abs().LessThan(crumbs) || truncated || rounded

@@ -25,13 +25,6 @@ func (s Step) Change() string {
 	return Number(s.Quantity.Neg()) + " less"
 }
 
-func counted(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return Number(decimal.NewFromInt(n)) + " " + noun + "s"
-}
-
 // The names of shares that have none of their own.
 const (
 	noDimensions = "(none)"

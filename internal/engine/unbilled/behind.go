@@ -3,6 +3,8 @@ package unbilled
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,27 +21,15 @@ SELECT w.meter, w.tenant_key, coalesce(a.customer, ''), CASE WHEN a.reason = $2 
  GROUP BY 1, 2, 3, 4
 HAVING sum(w.total - w.emitted - coalesce(w.written_off, 0)) <> 0`
 
-// behind is a row of behindSQL.
-type behind struct {
-	Meter, Tenant, Customer string
-	State                   string // of the items, or "held"
-	Amount                  string
-}
-
 // ReadBehind returns the usage that gathers behind the items of some lanes that wait for a person.
 func ReadBehind(ctx context.Context, db fetch.DB, lanes []string) ([]Part, error) {
-	found, err := fetch.Structs[behind](ctx, db, "add up the usage behind the queue", behindSQL, lanes, machine.Held)
-	if err != nil {
-		return nil, err
-	}
-	var parts []Part
-	for _, b := range found {
-		parts = append(parts, Part{
-			Meter:  b.Meter,
-			Reason: "behind." + b.State,
-			Why:    "It gathers behind items that are " + b.State,
-			Share:  Share{Tenant: b.Tenant, Customer: b.Customer, Quantity: QuantityOf(b.Amount)},
-		})
-	}
-	return parts, nil
+	rows := fetch.Rows(ctx, db, "add up the usage behind the queue", behindSQL, lanes, machine.Held)
+	return fetch.Collect(rows, func(row pgx.CollectableRow) (p Part, err error) {
+		var state, amount string
+		err = row.Scan(&p.Meter, &p.Tenant, &p.Customer, &state, &amount)
+		p.Reason = "behind." + state
+		p.Why = "It gathers behind items that are " + state
+		p.Quantity = QuantityOf(amount)
+		return p, err
+	})
 }

@@ -87,7 +87,7 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
 	p := Doubling.New(
-		DoubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
+		doubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
 		"customer %s has %s for %s, so it would pay twice for the same usage%s",
 		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
 	p.Subject = subject
@@ -120,8 +120,8 @@ func spareNote(o periods.Overlap, dismiss string) problem.Case {
 			"bills the usage since its start%s", o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
 }
 
-// DoubledRemedy says how to end an overlap that is a mistake.
-func DoubledRemedy(o periods.Overlap) string {
+// doubledRemedy says how to end an overlap that is a mistake.
+func doubledRemedy(o periods.Overlap) string {
 	subscriptions, prices := newcomers(o)
 	if o.Contracts {
 		return "archive the newer contract, " + strings.Join(subscriptions, " and ") + ", in Metronome, and void any invoice " +
