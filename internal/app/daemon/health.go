@@ -28,6 +28,7 @@ type healthWatch struct {
 	standstill *standstill
 
 	seen       int64 // changes at the latest look
+	trailing   int   // how many more looks follow that change
 	looked     time.Time
 	failed     bool           // the latest look
 	allStandBy bool           // at the latest look
@@ -43,6 +44,9 @@ type healthWatch struct {
 // outdatedAfter is how long the looks may have to wait, as behind a long audit, before the gauge no longer relies on them.
 const outdatedAfter = 2 * queue.LookIdle
 
+// trailingLooks follow the last change. The inspection that finds its problems may come after the look that sees it.
+const trailingLooks = 2
+
 func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
 		Name:    "health",
@@ -55,7 +59,11 @@ func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 		Ready:   ready,
 		Run: func(ctx context.Context) error {
 			changes := w.changes()
-			if changes == w.seen && time.Since(w.looked) < queue.LookIdle && !w.failed && !w.allStandBy {
+			if changes != w.seen {
+				w.trailing = trailingLooks
+			} else if w.trailing > 0 {
+				w.trailing--
+			} else if time.Since(w.looked) < queue.LookIdle && !w.failed && !w.allStandBy {
 				return job.ErrNotDue
 			}
 			w.seen = changes

@@ -57,6 +57,23 @@ func TestProblemsAreUncheckedUntilALookWorks(t *testing.T) {
 	}
 }
 
+// The gauge must not keep what an inspection had found before the last change, while all other outputs have the next one.
+func TestLooksGoOnBrieflyAfterTheLastChange(t *testing.T) {
+	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
+	w.changes = func() int64 { return 1 }
+	looks := 0
+	w.read = func(context.Context) (*admin.Overview, error) {
+		looks++
+		return &admin.Overview{Flow: &admin.Flow{}}, nil
+	}
+	for range 10 {
+		_ = w.job(nil, nil).Run(t.Context())
+	}
+	if looks != 3 {
+		t.Errorf("%d looks, want one for the change and two after it", looks)
+	}
+}
+
 // A relay that may not read the overview still pages for what its own status shows, unless Postgres is down.
 func TestRefusedReadsPage(t *testing.T) {
 	w := &healthWatch{log: &problemLog{log: slog.New(slog.DiscardHandler), history: &logHistory{}}}
