@@ -15,7 +15,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,8 +22,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/internal/trial/process"
 )
 
 // java runs Java with Kafka's classes.
@@ -47,8 +45,7 @@ type Broker struct {
 	OAuthAddress string
 
 	folder  string
-	process *os.Process
-	ended   chan struct{}
+	process *process.Relay
 }
 
 // Start starts so many brokers, and returns when all take requests. Each of the settings is a line for all of them,
@@ -108,11 +105,11 @@ func (c *Cluster) Addresses() []string {
 
 func freeAddress(t testing.TB) string {
 	t.Helper()
-	port, err := postgres.FreePort()
+	address, err := process.FreeAddress()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fmt.Sprintf("127.0.0.1:%d", port)
+	return address
 }
 
 func (b *Broker) settings(id, controllerID int, controller string) []string {
@@ -141,14 +138,28 @@ func (b *Broker) settings(id, controllerID int, controller string) []string {
 	}
 }
 
-// command returns a Java process that starts quickly, and needs little memory. It is killed when the thread that has
-// started it ends, so the caller must keep that thread to itself meanwhile.
-func (b *Broker) command(arguments ...string) *exec.Cmd {
+// java starts a Java process that starts quickly, and needs little memory.
+func (b *Broker) java(t testing.TB, arguments ...string) *process.Relay {
+	t.Helper()
+	output, err := os.Create(filepath.Join(b.folder, "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
 	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Djava.io.tmpdir=" + b.folder}
 	command := exec.Command(java, append(options, arguments...)...)
-	command.Dir = b.folder
-	dieWithParent(command)
-	return command
+	command.Dir, command.Stdout, command.Stderr = b.folder, output, output
+	started, err := process.StartOther(command)
+	if err != nil {
+		t.Fatalf("start Kafka: %v", err)
+	}
+	return started
+}
+
+// output returns what the latest process has printed.
+func (b *Broker) output() []byte {
+	text, _ := os.ReadFile(filepath.Join(b.folder, "output")) // it only explains another error
+	return text
 }
 
 // format gives the broker an empty data folder.
@@ -157,39 +168,13 @@ func (b *Broker) format(t testing.TB) {
 	if err := os.RemoveAll(filepath.Join(b.folder, "data")); err != nil {
 		t.Fatal(err)
 	}
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	format := b.command("kafka.tools.StorageTool", "format", "--cluster-id", "d2Vpci10ZXN0LWthZmthLg", "--config", "settings")
-	if output, err := format.CombinedOutput(); err != nil {
-		t.Fatalf("format Kafka's storage: %v:\n%s", err, output)
+	format := b.java(t, "kafka.tools.StorageTool", "format", "--cluster-id", "d2Vpci10ZXN0LWthZmthLg", "--config", "settings")
+	if err := format.Wait(); err != nil {
+		t.Fatalf("format Kafka's storage: %v:\n%s", err, b.output())
 	}
 }
 
-func (b *Broker) launch(t testing.TB) {
-	t.Helper()
-	output, err := os.Create(filepath.Join(b.folder, "output"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer output.Close()
-	command := b.command("kafka.Kafka", "settings")
-	command.Stdout = output
-	command.Stderr = output
-	started := make(chan error)
-	ended := make(chan struct{})
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		started <- command.Start()
-		command.Wait() //nolint:errcheck // the output says more
-		close(ended)
-	}()
-	if err := <-started; err != nil {
-		t.Fatalf("start Kafka: %v", err)
-	}
-	b.process = command.Process
-	b.ended = ended
-}
+func (b *Broker) launch(t testing.TB) { b.process = b.java(t, "kafka.Kafka", "settings") }
 
 // await waits until the broker answers.
 func (b *Broker) await(t testing.TB) {
@@ -201,30 +186,22 @@ func (b *Broker) await(t testing.TB) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	err = wait.Until(ctx, 100*time.Millisecond, func() (bool, error) {
-		select {
-		case <-b.ended:
-			return false, os.ErrProcessDone
-		default:
-			return client.Ping(ctx) == nil, nil
-		}
-	})
+	err = b.process.AwaitEvery(ctx, 100*time.Millisecond, func() (bool, error) { return client.Ping(ctx) == nil, nil })
 	if err != nil {
-		output, _ := os.ReadFile(filepath.Join(b.folder, "output"))
-		t.Fatalf("start Kafka: %v:\n%s", err, output)
+		t.Fatalf("start Kafka: %v:\n%s", err, b.output())
 	}
 }
 
 // Kill ends the broker at once, as a crash does.
 func (b *Broker) Kill() {
 	b.signal(syscall.SIGKILL)
-	<-b.ended
+	_ = b.process.Wait() // the signal is its error
 }
 
 // Stop shuts the broker down in order: it first hands its partitions to other replicas.
 func (b *Broker) Stop() {
 	b.signal(syscall.SIGTERM)
-	<-b.ended
+	_ = b.process.Wait() // the signal is its error
 }
 
 // Restart starts the broker again after Kill or Stop, and returns when it takes requests.
