@@ -17,6 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	simulation "github.com/weir-relay/weir/internal/lab/torture/stage"
 	measured "github.com/weir-relay/weir/internal/trial/measure"
+	"github.com/weir-relay/weir/internal/trial/postgres"
 )
 
 // What a bench prints depends on the machine; that it works, and which fields programs may read, does not.
@@ -140,6 +141,17 @@ func TestBenchRefuses(t *testing.T) {
 	if r.code != exitFailed || !strings.Contains(r.stderr, "--force") && !strings.Contains(r.stderr, "track_commit_timestamp") {
 		t.Errorf("exit code %d, want %d and a hint:\n%s", r.code, exitFailed, r.stderr)
 	}
+}
+
+// A bench doesn't wait for a stream that the server will never give.
+func TestBenchNeedsAStream(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	c, _ := onDatabase(t)
+	server := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{
+		"track_commit_timestamp": "on", "max_replication_slots": "0",
+	}})
+	c.run("bench", "soak", "--duration", "1s", "--database-url", server.URL("postgres")).wants(exitFailed, "can't stream from this server")
 }
 
 // labBench runs the developers' benchmarks.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -208,7 +209,14 @@ func (r *Rig) Start(ctx context.Context, c RelaySettings) (*process.Relay, error
 	if err != nil || c.NoSlot {
 		return relay, err
 	}
-	if err := relay.AwaitStreaming(ctx); err != nil {
+	err = relay.Await(ctx, func() (bool, error) {
+		s, _ := relay.Status(ctx) // it may not listen yet
+		if slices.Contains([]string{"sweeping", "polling", "failing"}, s.Stream.Mode) {
+			return false, fmt.Errorf("it can't stream from this server, so leave out the database for a private cluster: %s", s.Stream.Reason)
+		}
+		return s.Stream.Mode == "streaming", nil
+	})
+	if err != nil {
 		return nil, fmt.Errorf("start the relay: %w", err)
 	}
 	return relay, nil

@@ -208,6 +208,7 @@ func FreeAddress() (string, error) {
 type Status struct {
 	Stream struct {
 		Mode     string
+		Reason   string
 		LagBytes uint64 `json:"lag_bytes"`
 	} `json:"stream"`
 }
