@@ -184,7 +184,7 @@ func (w *world) failoverWarnings(ctx context.Context) (warnings []finding, err e
 			w.journal.note("weir doctor warns of %s: %s", f.Code, f.What)
 		}
 		switch {
-		case f.Check == "clock": // weir's processes have the machine's time
+		case f.Check == "clock", f.Code == "trouble.clock": // weir's processes have the machine's time
 		case f.Level == "fail":
 			return nil, fmt.Errorf("weir doctor fails: %s", f.What)
 		case f.Code == "doubt.lost_commits", f.Code == "doubt.items", f.Code == "slot.former_primary":
