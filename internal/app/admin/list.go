@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -191,6 +192,7 @@ type Group struct {
 	first   problem.Subject  // of its first item
 	value   string           // likewise
 	byLane  map[string]int64 // divides Items
+	usage   []unbilled.Part  // of all its items that are still owed; only an Overview sets it
 }
 
 // Filter selects the group's items.

@@ -6,10 +6,12 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/internal/engine/count"
 	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/payers"
 	"github.com/weir-relay/weir/machine"
 )
@@ -47,7 +49,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	if len(rest) > 1 {
 		n = deliver.AlsoQueued.New("Run `weir queue`, which has the step for each.",
 			"%s for a decision: %s.", units.Agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
-		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].exemplify(n, queue.Items-g.Items)
+		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].describe(n, rest...)
 	}
 	if uncertain > 0 {
 		n.Fix += " Resending an uncertain item is safe only within the provider's 24 hours."
@@ -77,7 +79,7 @@ func (g Group) Counted() string {
 func (g Group) problem(k *problem.Kind) problem.Case {
 	p := k.New(g.Advice()+".", "%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
 	p.Since = &g.Oldest
-	return g.exemplify(p, g.Items)
+	return g.describe(p, g)
 }
 
 // listGroups names the first groups, as in "4 rejected (`http_400`), 2 uncertain (`timeout`)".
@@ -96,11 +98,20 @@ func listGroups(groups []Group) string {
 // mayBeBilled reports whether the group's items are uncertain, and no messages.
 func (g Group) mayBeBilled() bool { return g.State == machine.Uncertain && g.Fate != Delivered }
 
-// exemplify names the group's first item in a problem of so many items. Only a single item's value is the amount.
-func (g Group) exemplify(p problem.Case, items int64) problem.Case {
+// describe adds the usage of some groups to their problem, or else names the first item of g, which is one of them. Only a
+// single item's value is the case's Amount.
+func (g Group) describe(p problem.Case, groups ...Group) problem.Case {
 	p.Subject = g.first
-	if items > 1 {
-		p.Text += " One is " + p.Whose() + "."
+	if len(groups) > 1 || g.Items > 1 {
+		var parts []unbilled.Part
+		for _, one := range groups {
+			parts = append(parts, one.usage...)
+		}
+		if slices.ContainsFunc(parts, func(part unbilled.Part) bool { return part.Quantity.HasNumber() }) {
+			p.Text += " Their usage is " + sanitize.Line(unbilled.Add(parts).Whose()) + "."
+		} else {
+			p.Text += " One is " + p.Whose() + "."
+		}
 		return p
 	}
 	p.Amount = g.value

@@ -123,6 +123,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 		queue.Groups[i].Reason = g.ForFate(queue.Groups[i].Fate)
 	}
 	db.noteWrittenOff(ctx, queue, f.types)
+	o.UsageErr = db.noteUsage(ctx, f, queue)
 	orderErr := db.noteOvertaken(ctx, queue, f, when != inspectNever)
 	invoices, lines := o.Invoices.Problems(ctx, db)
 	o.Needs = needsOf(f, s, queue, invoices)
@@ -142,7 +143,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 // inspected are the Needs that come from the sources.
 func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []problem.Case, lines invoice.Unsettled) {
 	backlogs, tablesErr := db.backlogs(ctx, o.Safety)
-	parts, heldItems, itemsErr := db.itemParts(ctx, o.Flow, o.Queue)
+	parts, heldItems := itemParts(o.Queue)
 	if o.Safety != nil {
 		for _, h := range o.Safety.Held {
 			parts = append(parts, h.Parts()...)
@@ -162,7 +163,7 @@ func (db *Database) addUnbilled(ctx context.Context, o *Overview, inspected []pr
 	others, othersErr := db.problemParts(ctx, withoutParts(o.Needs, inspected))
 	o.Usage = unbilled.Add(append(parts, others...))
 	db.nameTenants(ctx, o.Usage)
-	o.UsageErr = cmp.Or(tablesErr, itemsErr, behindErr, othersErr)
+	o.UsageErr = cmp.Or(tablesErr, o.UsageErr, behindErr, othersErr)
 	if len(o.Usage) == 0 && o.Err() != nil {
 		o.Usage = nil
 	}

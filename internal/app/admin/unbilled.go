@@ -49,31 +49,31 @@ func (db *Database) backlogs(ctx context.Context, s *monitor.Safety) ([]follow.B
 	return found, err
 }
 
-// itemParts returns the usage of the items that wait for a person, and are meant for a billing provider. That of
-// held items comes apart, since it is unbilled on purpose.
-func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (parts, held []unbilled.Part, _ error) {
+// noteUsage gives those groups of the queue their usage whose items are meant for a billing provider.
+func (db *Database) noteUsage(ctx context.Context, f *Flow, waiting *Waiting) error {
 	var lanes []string
 	var queue string
-	owed := map[[2]string]bool{} // by state and reason
-	for _, g := range cmp.Or(waiting, &Waiting{}).Groups {
+	owed := map[[2]string]*Group{} // by state and reason
+	for i, g := range waiting.Groups {
 		if f.unbilled(g) || g.Code == machine.Held && slices.ContainsFunc(g.Lanes, f.types.bills) {
 			lanes = append(lanes, g.Lanes...)
 			queue += fmt.Sprintln(g.State, g.Code, g.Lanes, g.Items, g.Oldest)
-			owed[[2]string{string(g.State), g.Code}] = true
+			owed[[2]string{string(g.State), g.Code}] = &waiting.Groups[i]
 		}
 	}
 	if len(lanes) == 0 {
-		return nil, nil, nil
+		return nil
 	}
 	const untilItChanges = math.MaxInt64
 	items, err := db.queuedItems.get(ctx, queue, untilItChanges, func(ctx context.Context) ([]unbilled.Items, error) {
 		return unbilled.ReadItems(ctx, db, f.billingLanes(lanes))
 	})
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	for _, i := range items {
-		if !owed[[2]string{i.State, i.Reason}] {
+		g := owed[[2]string{i.State, i.Reason}]
+		if g == nil {
 			continue
 		}
 		p := unbilled.Part{Meter: db.meterOf(i.Meter), Reason: "items." + i.State, Why: "Items are " + i.State}
@@ -81,13 +81,21 @@ func (db *Database) itemParts(ctx context.Context, f *Flow, waiting *Waiting) (p
 			i.Amount = ""
 		}
 		p.Share = unbilled.Share{Tenant: i.Tenant, Customer: i.Customer, Quantity: unbilled.QuantityOf(i.Amount), Rows: i.Count}
-		if i.Reason == machine.Held {
-			held = append(held, p)
+		g.usage = append(g.usage, p)
+	}
+	return nil
+}
+
+// itemParts returns the usage of the queue's groups. That of held items comes apart, since it is unbilled on purpose.
+func itemParts(waiting *Waiting) (parts, held []unbilled.Part) {
+	for _, g := range cmp.Or(waiting, &Waiting{}).Groups {
+		if g.Code == machine.Held {
+			held = append(held, g.usage...)
 		} else {
-			parts = append(parts, p)
+			parts = append(parts, g.usage...)
 		}
 	}
-	return parts, held, nil
+	return parts, held
 }
 
 // behindParts returns the usage that gathers behind the items that wait for a person. Unlike the items' own, it grows

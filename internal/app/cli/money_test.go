@@ -371,3 +371,14 @@ func (d *invoicedDay) invoicedInAll() map[string]int {
 	}
 	return totals
 }
+
+// weir doctor has no table of unbilled usage, so the problem itself must have the amount.
+func TestSeveralItemsAreShownWithTheirUsage(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, quarantine_reason, payload)
+SELECT tenant, value, 'test', reason, jsonb_build_object('customer', 'cus_' || tenant, 'meter', 'tokens', 'value', value, 'timestamp', now())
+  FROM (VALUES ('a', 1000, 'review'), ('a', 200, 'review'), ('b', 30, 'review'), ('c', 4, 'fraud'), ('c', 5, 'test')) i (tenant, value, reason)`)
+	d.run("doctor", "--offline").wants(exitFindings,
+		"Their usage is 1,230 tokens for the tenants a and b.", "Their usage is 9 tokens for tenant c.")
+}
