@@ -147,7 +147,7 @@ func TestMeterThatHasCountedValuesBeforeIsOnlyNamed(t *testing.T) {
 			d.relay()
 			d.enqueueTokens(3*time.Hour, "c", 700)
 			d.comesToSay("status", "bills each event as 1", "count_meters: [tokens]")
-			if needs := d.needs(); len(needs) > 0 {
+			if needs := d.needs(); len(needs) != 1 || needs[0].Code != "account.meter_counts" || needs[0].Pages() {
 				t.Errorf("want only a ticket, got %+v", needs)
 			}
 			pgtest.Eventually(t, time.Minute, func() bool {

@@ -128,7 +128,7 @@ func TestLiveUpdatesKeepWhatAPersonDoes(t *testing.T) {
 	tab.Open(s.url("/queue"))
 	tab.Press("jx")
 	s.stage(3, "a", "meter_inactive")
-	tab.Wait("3 new items", "Queue 3 need a person", "1 ticked")
+	tab.Wait("3 new items", "Queue 2 need a person", "1 ticked")
 	tab.Until(focusedJS(`[href$="/items/1"]`) + ` && document.querySelectorAll("[data-row]").length === 1`)
 
 	tab.Press("\r")
@@ -139,7 +139,7 @@ func TestLiveUpdatesKeepWhatAPersonDoes(t *testing.T) {
 	s.awaitStreams(0)
 	s.byShell(admin.RecoverAs("accepted"), "1")
 	tab.Hide(false)
-	tab.Wait("Item 1 was accepted", "ticket 4412", "Queue 2 need a person")
+	tab.Wait("Item 1 was accepted", "ticket 4412", "Queue 1 need a person")
 	tab.Until(`document.activeElement.matches(".tl details[open] > summary")`)
 }
 
