@@ -41,7 +41,7 @@ func TestDoctorReportsASubscriberWhoStaysFree(t *testing.T) {
 	s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer, paying) VALUES ('cus_t', 'cus_c', false)`)
 	s.use(start+time.Hour, "t", "seats", 4321)
 	s.work()
-	s.run("doctor", "--json").wants(exitFindings, "payers.not_paying", "cus_c", "4321")
+	s.run("doctor", "--json").wants(exitFindings, "payers.not_paying", "cus_c", "4,321")
 	s.db.Exec(t, `UPDATE weir.customers SET paying = true`)
 	s.work()
 	s.has("4321", sentTotalSQL)

@@ -47,9 +47,9 @@ func TestStreamRole(t *testing.T) {
 	defer app.Close(context.WithoutCancel(t.Context()))
 	exec(app, `CREATE ROLE weir_relay LOGIN PASSWORD 'relay-secret'`)
 	exec(app, `CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD 'stream-secret'`)
-	exec(app, `GRANT USAGE ON SCHEMA weir TO weir_relay`)
-	exec(app, `GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA weir TO weir_relay`)
-	exec(app, `GRANT EXECUTE ON FUNCTION weir.copied, weir.feature_rule, weir.item_epoch, weir.drawn_ids TO weir_relay`)
+	if _, err := migrations.Grant(t.Context(), app, migrations.Roles{}); err != nil {
+		t.Fatal(err)
+	}
 	var file string
 	if err := app.QueryRow(t.Context(), `SHOW hba_file`).Scan(&file); err != nil {
 		t.Fatal(err)

@@ -113,7 +113,7 @@ func findSignUps(ctx context.Context, db machine.DB, found *problem.Found) error
 	if named != nil {
 		found.Add(notSubscribed,
 			"If the sign-up is under way, nothing. Otherwise subscribe the customer, and backdate that to bill this usage. "+
-				"It becomes a ticket when the usage is an hour old, or a day with `paying = true`.",
+				"A later check makes this a ticket, once the usage is an hour old, or a day with `paying = true`.",
 			"weir knows of no invoice for some usage, since it has found no subscription yet: %s.", strings.Join(named, ", "))
 	}
 	return err
