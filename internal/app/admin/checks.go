@@ -31,7 +31,7 @@ func (d *draft) check(ctx context.Context) error {
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
 		if d.Doubtful > 0 {
-			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?", fmt.Sprintf("Maybe. An earlier attempt may have arrived for %s, and abandoning takes nothing back. "+
+			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?", fmt.Sprintf("Maybe. An earlier attempt or item may have arrived for %s, and abandoning takes nothing back. "+
 				"Look in its destination's records before you send it in another way.", units.Plural(d.Doubtful, "item")), true})
 		}
 	}

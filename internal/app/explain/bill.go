@@ -134,7 +134,7 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 			outcome := l.shown().Outcome()
 			note("%s, used between %s and %s, is on no invoice. %s", Number(l.Lacks), moment(l.Start), moment(l.End), outcome)
 		case l.Why != "":
-			note("Usage between %s and %s is on no invoice: %s.", moment(l.Start), moment(l.End), l.Why)
+			note("Between %s and %s, %s.", moment(l.Start), moment(l.End), l.Why)
 		}
 	}
 	if b.line == nil {
