@@ -86,10 +86,10 @@ func newEstate(t *testing.T) *estate {
 CREATE ROLE weir_relay LOGIN PASSWORD 'secret';
 CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD 'secret';
 CREATE ROLE weir_reader;
-GRANT weir_reader TO weir_relay, weir_stream;
-GRANT USAGE ON SCHEMA weir TO weir_relay;
-GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA weir TO weir_relay;
-GRANT EXECUTE ON FUNCTION weir.copied, weir.feature_rule, weir.item_epoch, weir.drawn_ids TO weir_relay;`)
+GRANT weir_reader TO weir_relay, weir_stream;`)
+	if _, err := migrations.Grant(t.Context(), e.admin, migrations.Roles{Reader: "looker"}); err != nil {
+		t.Fatal(err)
+	}
 	e.cli = newCLI(t, "WEIR_DATABASE_URL="+e.as("weir_relay"), "WEIR_DATABASE_REPLICATION_URL="+e.as("weir_stream"),
 		"WEIR_HTTP_LISTEN=off", "WEIR_LANES_STRIPE_TYPE=null")
 	return e

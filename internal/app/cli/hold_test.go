@@ -78,8 +78,15 @@ func TestStandingHoldMoves(t *testing.T) {
 	must(err)
 	defer relay.Kill() //nolint:errcheck // the test is over
 	do := func(action, label string) {
-		shown := s.run(action, "--tenant", "cus_1", "--database", label).wants(exitOK)
-		s.run(action, "--database", label, "--yes", "--token", tokenIn(shown.stdout), "--reason", "dispute").wants(exitOK)
+		confirm := func() *result {
+			shown := s.run(action, "--tenant", "cus_1", "--database", label).wants(exitOK)
+			return s.run(action, "--database", label, "--yes", "--token", tokenIn(shown.stdout), "--reason", "dispute")
+		}
+		done := confirm()
+		if strings.Contains(done.stderr, "weir has found no price") { // the relay learns once that the customer is free
+			done = confirm()
+		}
+		done.wants(exitOK)
 	}
 	use := func(db *pgtest.DB, label string, value int) {
 		db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_1', 'tokens', $1::int, $2::text::timestamptz)`, value, s.when)

@@ -41,7 +41,9 @@ func awaitOnlyNeed(c *cli, code string) (status admin.Status) {
 	pgtest.Eventually(c.t, time.Minute, func() error {
 		status = admin.Status{}
 		c.run("status", "--json").json(&status)
-		needs := slices.DeleteFunc(slices.Clone(status.Needs), func(p problem.Case) bool { return p.Family() == "polling" })
+		needs := slices.DeleteFunc(slices.Clone(status.Needs), func(p problem.Case) bool {
+			return p.Family() == "polling" || p.Code == "payers.not_subscribed_yet" // the tests' customers have no subscriptions
+		})
 		if len(needs) != 1 || needs[0].Code != code {
 			return fmt.Errorf("the problems are %+v", needs)
 		}
