@@ -176,3 +176,27 @@ func TestLevelsOfTenantsThatMerge(t *testing.T) {
 		})
 	}
 }
+
+// The first price has billed 8 for a level of 5. A second tenant begins under the next price, so the period ends with 7.
+func TestFinalLevelHasTenantsThatBeginAfterANewPrice(t *testing.T) {
+	pgtest.Long(t)
+	for payer, surplus := range map[string]string{"cus_c": " 1 too much", "cus_other": " 3 too much"} {
+		t.Run(payer, func(t *testing.T) {
+			s := newSubscribed(t, sandbox.Readings{})
+			story := repricing{customer: "a", meter: "disk"}
+			sub := s.subscribe(0, "c", "flexible", "disk")
+			s.subscribe(time.Minute, "other", "flexible", "disk")
+			s.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('cus_a', 'cus_c'), ('cus_b', 'cus_c')`)
+			s.use(time.Hour, "a", "disk", 8)
+			s.workAt(2 * time.Hour)
+			s.act(recently, story, sub, "5")
+			s.act(recently+5*time.Second, story, sub, "swap")
+			s.workAt(recently + time.Minute)
+			s.db.Exec(t, `UPDATE weir.customers SET customer = $1 WHERE tenant_key = 'cus_b'`, payer)
+			s.use(recently+2*time.Minute, "b", "disk", 2)
+			s.work()
+			s.invoiced(map[string]string{"cus_c": "c[{8} {0}] other[{0}]", "cus_other": "c[{8} {0}] other[{2}]"}[payer])
+			s.run("invoices").wants(exitFindings, surplus, " 1 differ")
+		})
+	}
+}

@@ -35,14 +35,7 @@ level_bounds AS MATERIALIZED (
            (SELECT greatest(l.at, max(e.at))
               FROM weir.edges e
              WHERE e.tenant_key = l.tenant_key AND e.at < l.ends AND e.learnt ? l.meter) AS price_begins,
-           (SELECT sum(final.level)
-              FROM (SELECT coalesce(min(e.at), p.ends) AS at -- p also ends with a part that the provider has dropped
-                      FROM weir.edges e
-                     WHERE e.tenant_key = l.tenant_key AND e.at > l.closes
-                       AND coalesce(e.kinds ->> l.meter, e.kind) = 'period'
-                       AND (l.meter = ANY (e.meters)) IS NOT FALSE) period_end,
-                   weir.last_levels(l.tenant_key, l.meter, period_end.at, period_end.at) final
-             WHERE l.ends_at_new_price) AS final_level
+           f.final_level, f.final_window, f.period_ends
       FROM level_bounds l, weir.period(l.tenant_key, l.meter, l.at) p, LATERAL (
            SELECT sum(s.level) AS level,
                   (array_agg(s.latest) FILTER (WHERE s.newest))[1] AS newest_window,
@@ -50,7 +43,17 @@ level_bounds AS MATERIALIZED (
                   bool_or((s.latest).written_off IS NOT NULL
                           OR s.level IS NULL AND s.series <> '{"": ""}'
                          AND l.meter IN (SELECT meter FROM weir.past_windows)) AS level_is_unknown
-             FROM weir.last_levels(l.tenant_key, l.meter, l.closes, l.closes) s) v
+             FROM weir.last_levels(l.tenant_key, l.meter, l.closes, l.closes) s) v, LATERAL (
+           SELECT sum(final.level) AS final_level,
+                  (array_agg(final.latest) FILTER (WHERE final.newest))[1] AS final_window,
+                  max(period_end.at) AS period_ends
+             FROM (SELECT coalesce(min(e.at), p.ends) AS at -- p also ends with a part that the provider has dropped
+                     FROM weir.edges e
+                    WHERE e.tenant_key = l.tenant_key AND e.at > l.closes
+                      AND coalesce(e.kinds ->> l.meter, e.kind) = 'period'
+                      AND (l.meter = ANY (e.meters)) IS NOT FALSE) period_end,
+                  weir.last_levels(l.tenant_key, l.meter, period_end.at, period_end.at) final
+            WHERE l.ends_at_new_price) f
      WHERE l.opens
 
 -- 3. The tenants that count for the line, and where their levels go. A tenant counts if it has usage in the period, or
@@ -86,6 +89,17 @@ level_bounds AS MATERIALIZED (
      WHERE customer_pays
        AND (l.has_usage_in_period OR next.first_at < l.closes OR level_is_repeated)
 
+-- A tenant whose usage begins under a later price doesn't count for the line, but for the period's final level.
+), later_levels AS MATERIALIZED (
+    SELECT l.n, l.meter, a.address, l.final_level
+      FROM (SELECT * FROM tenant_levels l
+             WHERE (final_window).last_at >= closes AND (final_window).written_off IS NULL
+               AND NOT EXISTS (SELECT FROM counted_levels c WHERE (c.n, c.tenant_key, c.meter) = (l.n, l.tenant_key, l.meter))
+            OFFSET 0) l,
+           weir.address(l.final_window) a,
+           weir.payer(l.tenant_key, $1, l.meter, l.period_ends - interval '1 second') payer
+     WHERE (payer.standing NOT IN ('free', 'unknown') AND payer.customer = l.customer) IS NOT FALSE
+
 -- 4. Their sum for each line. One level that weir can't tell leaves the whole line out. So does one that the
 -- lane has had no part in, since its earlier name may have settled it.
 ), line_levels AS (
@@ -98,8 +112,9 @@ level_bounds AS MATERIALIZED (
            bool_or(ends_at_new_price) AS ends_at_new_price,
            max((newest_window).last_at) AS last_at,
            sum(level) AS level,
-           sum(final_level) AS final_level
-      FROM counted_levels
+           sum(final_level) + (SELECT coalesce(sum(later.final_level), 0) FROM later_levels later
+                                WHERE (later.n, later.meter, later.address) = (c.n, c.meter, c.address)) AS final_level
+      FROM counted_levels c
      WHERE address ->> 'lane' = $1 AND address ->> 'mode' = $2
      GROUP BY n, meter, address
     HAVING count(level) > 0 AND bool_or(sent_by = $1) AND bool_or(level_is_unknown OR window_is_undivided) IS NOT TRUE
