@@ -101,7 +101,7 @@ func (w *world) delayUsage(ctx context.Context) error {
 	// A lag that is left out shows once it exceeds the age that a report may have.
 	noticeable := lagAge + w.plan.Every + 4*time.Second
 	receiver := w.provider.receiver
-	defer receiver.behave(nil)
+	defer func() { receiver.behave(nil) }()
 	fails := func() error {
 		receiver.behave(func(r request) { r.refuse(http.StatusServiceUnavailable, "") })
 		return nil
