@@ -62,7 +62,7 @@ func newMirror(c *config.Config, db periods.DB) *payers.Mirror {
 	if c.Usage.CustomersView() == "" {
 		return nil
 	}
-	mirror := &payers.Mirror{DB: db, View: c.Usage.CustomersView()}
+	mirror := &payers.Mirror{DB: db, View: c.Usage.CustomersView(), Meters: slices.Collect(maps.Keys(c.Usage.Meters))}
 	for _, m := range c.Usage.Meters {
 		if !slices.Contains(mirror.Lanes, m.Lane) {
 			mirror.Lanes = append(mirror.Lanes, m.Lane)

@@ -34,11 +34,14 @@ var mirrorSQL string
 type Mirror struct {
 	DB    periods.DB
 	View  string   // as SQL names it
-	Lanes []string // of the rows that name none
+	Lanes []string // of the rows that name none, sorted
+	// Meters are those of the settings. Such rows also count in the lanes of their stored rules.
+	Meters []string
 	// Wake asks whoever calls Copy regularly to do it now. Without it, Prepare also copies a large view.
 	Wake chan struct{}
 
 	copying sync.Mutex
+	lanes   []string // Lanes with those of the stored rules; nil until they are read
 	latest  atomic.Pointer[copied]
 	awaited sync.Once // the first copy
 }
@@ -174,8 +177,8 @@ func (m *Mirror) copyIfChanged(ctx context.Context) error {
 	began := time.Now()
 	last := cmp.Or(m.latest.Load(), &copied{})
 	var before int64
-	if last.said != "" && !last.heavy && last.failing.IsZero() {
-		before = fingerprint(ctx, m.DB, m.View, last.said, m.Lanes)
+	if last.said != "" && !last.heavy && last.failing.IsZero() && slices.Equal(m.lanes, m.Lanes) {
+		before = fingerprint(ctx, m.DB, m.View, last.said, m.lanes)
 	}
 	if before != 0 && before == last.fingerprint {
 		same := *last
@@ -206,7 +209,7 @@ func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error
 	}
 	now.rested = time.Now().Add(min(rest, longestRest))
 	now.found = found
-	if err == nil && before != 0 && before == fingerprint(ctx, m.DB, m.View, now.said, m.Lanes) {
+	if err == nil && before != 0 && before == fingerprint(ctx, m.DB, m.View, now.said, m.lanes) {
 		now.fingerprint = before
 	}
 	m.latest.Store(&now)
@@ -234,6 +237,9 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusa
 	if err := takeTurn(ctx, tx); err != nil {
 		return "", err
 	}
+	if err := m.readLanes(ctx, tx); err != nil {
+		return "", err
+	}
 	said, err := rowsSQL(ctx, tx, m.View)
 	if err != nil {
 		return "", err
@@ -255,7 +261,7 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusa
 	}
 	var p portion
 	if differ == nil || len(differ) > 0 {
-		err = tx.QueryRow(ctx, said+mirrorSQL, m.Lanes, differ).Scan(&p.Rows, &p.Digests, &p.More, &p.Unusable)
+		err = tx.QueryRow(ctx, said+mirrorSQL, m.lanes, differ).Scan(&p.Rows, &p.Digests, &p.More, &p.Unusable)
 		if err != nil {
 			return "", err
 		}
@@ -272,6 +278,21 @@ func (m *Mirror) copyChanges(ctx context.Context, tx pgx.Tx, now *copied) (unusa
 		return p.Unusable, err
 	}
 	return p.Unusable, audit.Remember(ctx, tx, digestKind, next)
+}
+
+const storedLanesSQL = `SELECT DISTINCT ON (meter) exporter FROM weir.meters WHERE meter = ANY ($1) ORDER BY meter, valid_from DESC`
+
+// readLanes sets m.lanes, until the stored rules agree with the settings. A meter whose settings are in doubt keeps its
+// stored lane. Without rows there, its tenants would pass for deleted, and their next customers would pay for that time.
+func (m *Mirror) readLanes(ctx context.Context, tx pgx.Tx) error {
+	if m.lanes != nil && slices.Equal(m.lanes, m.Lanes) {
+		return nil
+	}
+	stored, err := fetch.Values[string](ctx, tx, "read the meters' lanes", storedLanesSQL, m.Meters)
+	if err == nil {
+		m.lanes = slices.Compact(slices.Sorted(slices.Values(append(stored, m.Lanes...))))
+	}
+	return err
 }
 
 // record writes an outcome only if it is new, so that an idle database stays idle.
