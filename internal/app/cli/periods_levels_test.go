@@ -180,7 +180,10 @@ func TestLevelsOfTenantsThatMerge(t *testing.T) {
 // The first price has billed 8 for a level of 5. A second tenant begins under the next price, so the period ends with 7.
 func TestFinalLevelHasTenantsThatBeginAfterANewPrice(t *testing.T) {
 	pgtest.Long(t)
-	for payer, surplus := range map[string]string{"cus_c": " 1 too much", "cus_other": " 3 too much"} {
+	for payer, want := range map[string]struct{ invoices, surplus string }{
+		"cus_c":     {"c[{8} {0}] other[{0}]", " 1 too much"},
+		"cus_other": {"c[{8} {0}] other[{2}]", " 3 too much"},
+	} {
 		t.Run(payer, func(t *testing.T) {
 			s := newSubscribed(t, sandbox.Readings{})
 			story := repricing{customer: "a", meter: "disk"}
@@ -195,8 +198,8 @@ func TestFinalLevelHasTenantsThatBeginAfterANewPrice(t *testing.T) {
 			s.db.Exec(t, `UPDATE weir.customers SET customer = $1 WHERE tenant_key = 'cus_b'`, payer)
 			s.use(recently+2*time.Minute, "b", "disk", 2)
 			s.work()
-			s.invoiced(map[string]string{"cus_c": "c[{8} {0}] other[{0}]", "cus_other": "c[{8} {0}] other[{2}]"}[payer])
-			s.run("invoices").wants(exitFindings, surplus, " 1 differ")
+			s.invoiced(want.invoices)
+			s.run("invoices").wants(exitFindings, want.surplus, " 1 differ")
 		})
 	}
 }
