@@ -17,7 +17,8 @@ func MeasureLatency(ctx context.Context, o LatencyOptions) (_ *Latency, err erro
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	m := &latencies{rig: r, options: o, provider: measure.Serve(0)}
-	m.floor.spent.Rig, m.weir.spent.Rig = r.Rig, r.Rig
+	m.floor.spent.Rig = r.Rig
+	m.weir.spent.Rig = r.Rig
 	r.DeferFunc(m.provider.Close)
 	for round := range o.Rounds {
 		turns := []func(context.Context, string) error{m.floorTurn, m.weirTurn}

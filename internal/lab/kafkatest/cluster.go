@@ -148,7 +148,9 @@ func (b *Broker) java(t testing.TB, arguments ...string) *process.Relay {
 	defer output.Close()
 	options := []string{"-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Djava.io.tmpdir=" + b.folder}
 	command := exec.Command(java, append(options, arguments...)...)
-	command.Dir, command.Stdout, command.Stderr = b.folder, output, output
+	command.Dir = b.folder
+	command.Stdout = output
+	command.Stderr = output
 	started, err := process.StartOther(command)
 	if err != nil {
 		t.Fatalf("start Kafka: %v", err)
