@@ -22,8 +22,7 @@
 //   - A different payload under the same identity returns ErrPayloadMismatch: it is never dropped silently.
 //   - Payloads reach Postgres with every digit of their JSON.
 //   - Names are compared byte by byte, so an item whose texts contain invisible characters is refused (see Validate).
-//   - One round trip for a call; another if some of its items exist already, and two if all do. A call may carry some
-//     thousands of items. The schemas of earlier releases work too, with up to four round trips more.
+//   - One round trip for a call; another if some of its items exist already. A call may carry some thousands of items.
 //
 // # Failures
 //

@@ -39,7 +39,12 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 
 // The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
 const (
-	insertWhere = `
+	// insert adds the new items, in their order. It asks the schema to omit existing ones: if the payload of one differs,
+	// weir.outbox would raise an error and end the transaction, and the caller should learn of it without that.
+	//
+	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
+	// rows back instead. The last column says so.
+	insert = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
 SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
@@ -48,20 +53,11 @@ SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mod
        first bool, hash text, tenant_key text, subject_kind text, subject_ref text, exporter text,
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
- WHERE first`
-	returning = `
+ WHERE first
+   AND CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN set_config('weir.twins', 'skip', true) IS NOT NULL
+            ELSE set_config('weir.twins', 'omit', true) IS NOT NULL END
     ON CONFLICT DO NOTHING
 RETURNING id, identity, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'`
-
-	// insert adds the new items, in their order. It asks the schema to omit existing ones: if the payload of one differs,
-	// weir.outbox would raise an error and end the transaction, and the caller should learn of it without that.
-	//
-	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
-	// rows back instead. The last column says so. In an earlier schema, insert adds nothing.
-	insert = insertWhere + `
-   AND CASE WHEN NOT ` + schemaIsCurrent + ` THEN false
-            WHEN current_setting('transaction_isolation') = 'serializable' THEN set_config('weir.twins', 'skip', true) IS NOT NULL
-            ELSE set_config('weir.twins', 'omit', true) IS NOT NULL END` + returning
 
 	// skipped returns the ids of the rows that the schema has taken back.
 	skipped = `SELECT unnest(current_setting($1::text)::bigint[])`
@@ -79,9 +75,6 @@ SELECT g.n, o.id, CASE WHEN o.differs THEN ` + differingKeys + ` END
   FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb),
        weir.existing_item(decode(g.hash, 'hex'), g.payload) o`
 )
-
-// statements are an insert and a find that suit a schema.
-type statements struct{ insert, find string }
 
 // runs limits the runs of insert and find. Each further run means that an item was removed between the two.
 const runs = 10
@@ -104,15 +97,11 @@ func enqueue(ctx context.Context, items []Item, run anytx.Runner) (receipts []Re
 	if err != nil {
 		return nil, err
 	}
-	receipts, err = write(lines, firsts, statements{insert, find}, run)
-	if errors.Is(err, errEarlierSchema) {
-		return writeEarlier(lines, firsts, run)
-	}
-	return receipts, err
+	return write(lines, firsts, run)
 }
 
 // write runs the statements until each item has its id.
-func write(lines []line, firsts map[string]int, queries statements, run anytx.Runner) ([]Receipt, error) {
+func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
 	var mismatched []Mismatch
 	var skipping bool
 	receipts := make([]Receipt, len(lines))
@@ -148,14 +137,9 @@ func write(lines []line, firsts map[string]int, queries statements, run anytx.Ru
 		if err != nil {
 			return nil, fmt.Errorf("enqueue: %w", err)
 		}
-		query, row := queries.insert, inserted
+		query, row := insert, inserted
 		if step%2 == 1 {
-			query, row = queries.find, found
-		}
-		if step == 1 && query == find && len(missing) == len(lines) {
-			if err := requireCurrentSchema(run); err != nil {
-				return nil, fmt.Errorf("enqueue: %w", err)
-			}
+			query, row = find, found
 		}
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))
