@@ -83,7 +83,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-changed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers migration model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-changed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers schema model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -177,8 +177,8 @@ lint/%: need-staticcheck
 	cd $* && $(GO) vet ./...
 	cd $* && $(CURDIR)/bin/tools/staticcheck ./...
 
-migration: need-tests ## Write the migration NAME from your edits of migrations/schema
-	$(GO) run ./internal/lab/migration $(NAME)
+schema: need-tests ## Rewrite migrations/schema.json and privileges.txt, after a change of a table or a grant (needs Postgres 15)
+	$(GO) test -vet=off ./migrations -run '^(TestSchemaIsWhatTheMigrationsMake|TestPrivilegesAreListed)$$' -update
 
 model: ## Check the formal model, and that the checks find its mutants (minutes; installs spin)
 	docs/model/run.sh

@@ -21,7 +21,7 @@ func TestPrintedAddressesExist(t *testing.T) {
 	}
 	for _, suffix := range []string{".go", ".sql", ".html", ".yml", ".yaml", ".service"} {
 		files(t, suffix, func(name string, text []byte) error {
-			if strings.HasPrefix(name, "migrations/history/") || strings.HasSuffix(name, "_test.go") {
+			if strings.HasSuffix(name, "_test.go") {
 				return nil
 			}
 			for _, found := range address.FindAllString(string(text), -1) {

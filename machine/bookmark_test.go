@@ -295,7 +295,6 @@ func TestBookmarkAndTheServer(t *testing.T) {
 	server := pgtest.Installed(t, map[string]string{"max_prepared_transactions": "1", "restart_after_crash": "on"})
 	pool := newPool(t, server.URL("postgres"))
 	f := &fixture{TB: t, Store: NewStore(pool, DefaultPolicy()), pool: pool}
-	f.succeed(errorOf(pool.Exec(ctx, pgtest.AcceptAnyPayload)))
 	c := f.withBookmark(PerKey)
 	tx := f.openTransaction(pgx.ReadCommitted)
 	id := f.stage(tx, inLineOf("k0"))

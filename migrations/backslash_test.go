@@ -27,7 +27,6 @@ func TestVetWithOldStrings(t *testing.T) {
 	if db.Major(t) >= 19 {
 		t.Skip("Postgres 19 refuses standard_conforming_strings = off")
 	}
-	db.Vet(t)
 	producer, err := pgx.Connect(t.Context(), db.URL())
 	if err != nil {
 		t.Fatal(err)

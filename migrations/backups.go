@@ -75,35 +75,3 @@ func readerGrant(roles []dumper) (names string, statements []string) {
 	names = strings.Join(all, ", ")
 	return names, append(statements, "GRANT weir_reader TO "+names+";")
 }
-
-// keepBackupsSQL returns the grants on the tables and sequences that aren't in $1, for the roles that were granted all that
-// are. A member of such a role needs none of its own, which would outlast its membership.
-const keepBackupsSQL = `
-WITH dumped AS (
-    SELECT oid, relowner, relacl, oid = ANY ($1::text::oid[]) AS known
-      FROM pg_class
-     WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p', 'S') AND NOT relispartition
-), readers AS (
-    SELECT role
-      FROM (SELECT DISTINCT grantee FROM dumped, aclexplode(relacl) WHERE known AND grantee NOT IN (0, relowner)) g (role)
-     WHERE has_schema_privilege(role, 'weir', 'USAGE')
-       AND NOT pg_has_role(role, 'pg_read_all_data', 'USAGE')
-       AND EXISTS (SELECT FROM dumped WHERE known AND oid = to_regclass('weir.outbox'))
-       AND NOT EXISTS (SELECT FROM dumped WHERE known AND NOT has_table_privilege(role, oid, 'SELECT'))
-)
-SELECT format('GRANT SELECT ON %s TO %s', oid::regclass, role::regrole)
-  FROM dumped, readers r
- WHERE NOT known
-   AND NOT EXISTS (SELECT FROM readers above WHERE above.role <> r.role AND pg_has_role(r.role, above.role, 'USAGE'))`
-
-// keepBackups lets the roles that could dump the schema before an upgrade dump what it has added.
-func keepBackups(ctx context.Context, s session, known string) error {
-	grants, err := fetch.Values[string](ctx, s, "look for roles that could dump the schema", keepBackupsSQL, known)
-	if len(grants) == 0 {
-		return err
-	}
-	if _, err := s.db.ExecContext(ctx, strings.Join(grants, ";\n")); err != nil {
-		return fmt.Errorf("let backups read the new tables: %w", err)
-	}
-	return nil
-}

@@ -2,20 +2,28 @@ package migrations
 
 import (
 	"context"
-	"io/fs"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/pressly/goose/v3"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Difference is how a database's schema differs from this program's migrations.
+// Difference is how a database's schema differs from this program's.
 type Difference struct {
 	Missing []int64 // migrations that the database lacks: the program needs what they create
 	Unknown []int64 // migrations of a newer program: this one doesn't know what they changed
+
+	// Two builds with the same version may have different functions, views or triggers.
+	OlderObjects bool // the database has never had this program's
+	NewerObjects bool // the database has had this program's, and another program has replaced them
 }
+
+// Older reports whether the database needs Up before this program can work on it.
+func (d Difference) Older() bool { return len(d.Missing) > 0 || d.OlderObjects }
+
+// Newer reports whether a newer program has migrated the database. Up then leaves the schema as it is.
+func (d Difference) Newer() bool { return len(d.Unknown) > 0 || d.NewerObjects }
 
 // Queryer is a pgx connection or pool.
 type Queryer interface {
@@ -23,40 +31,78 @@ type Queryer interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// Compare returns how the schema of db differs. It writes nothing, and only needs to read weir.migrations.
+// versions is the table that has a row for each version up to the database's.
+const versions = "weir.migrations"
+
+const appliedSQL = `
+SELECT ARRAY(SELECT DISTINCT version_id FROM ` + versions + ` WHERE is_applied AND version_id > 0 ORDER BY version_id),
+       has_table_privilege(to_regclass('weir.applied_source'), 'SELECT')`
+
+const appliedSourceSQL = `SELECT $1 <> ALL (earlier_digests || digest), $1 = ANY (earlier_digests) FROM weir.applied_source`
+
+// Compare returns how the schema of db differs. It writes nothing. It needs to read weir.migrations, and compares the
+// objects if it may also read weir.applied_source.
 func Compare(ctx context.Context, db Queryer) (d Difference, err error) {
-	applied, err := fetch.Values[int64](ctx, db, "compare the schema's version",
-		`SELECT DISTINCT version_id FROM `+versions+` WHERE is_applied AND version_id > 0 ORDER BY version_id`)
-	if err != nil {
+	const step = "compare the schema's version"
+	var applied []int64
+	var mayReadSource *bool // nil if the view doesn't exist
+	if err := fetch.Rows(ctx, db, step, appliedSQL).One(&applied, &mayReadSource); err != nil {
 		return d, err
 	}
-	ours := numbers()
-	for _, n := range ours {
+	latest := Latest()
+	for n := int64(1); n <= latest; n++ {
 		if !slices.Contains(applied, n) {
 			d.Missing = append(d.Missing, n)
 		}
 	}
 	for _, n := range applied {
-		if !slices.Contains(ours, n) {
+		if n > latest {
 			d.Unknown = append(d.Unknown, n)
 		}
 	}
-	return d, nil
+	switch {
+	case d.Older() || d.Newer():
+	case mayReadSource == nil:
+		d.OlderObjects = true
+	case *mayReadSource:
+		err = fetch.Rows(ctx, db, step, appliedSourceSQL, digest()).One(&d.OlderObjects, &d.NewerObjects)
+	}
+	return d, err
 }
 
-// Latest returns the number of this program's newest migration.
-func Latest() int64 { return slices.Max(numbers()) }
+// migrated reports whether the database has ever been migrated.
+func migrated(ctx context.Context, db Queryer) (bool, error) {
+	return fetch.Value[bool](ctx, db, "look for "+versions, `SELECT to_regclass('weir.migrations') IS NOT NULL`)
+}
 
-// numbers returns the numbers of this program's migrations.
-func numbers() (all []int64) {
-	entries, err := fs.ReadDir(history(), ".")
-	if err != nil {
-		panic("migrations: " + err.Error()) // they are embedded
+// installed returns the database's version, or 0.
+func installed(ctx context.Context, db Queryer) (version int64, err error) {
+	if ever, err := migrated(ctx, db); !ever {
+		return 0, err
 	}
-	for _, entry := range entries {
-		if n, err := goose.NumericComponent(entry.Name()); err == nil {
-			all = append(all, n)
+	return fetch.Value[int64](ctx, db, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
+}
+
+// Version is one migration and whether the database has it.
+type Version struct {
+	Number  int64  `json:"version"`
+	Name    string `json:"name"`
+	Applied bool   `json:"applied"`
+}
+
+// Status returns all migrations, the oldest first. Those without a step of their own are named objects. It writes nothing.
+func Status(ctx context.Context, url string) ([]Version, error) {
+	var all []Version
+	err := with(ctx, url, nil, func(s session) error {
+		version, err := installed(ctx, s)
+		for n := range Latest() {
+			all = append(all, Version{Number: n + 1, Name: "objects", Applied: n < version})
 		}
-	}
-	return all
+		for _, file := range historyFiles() {
+			number, name := splitName(file)
+			all[number-1].Name = name
+		}
+		return err
+	})
+	return all, err
 }

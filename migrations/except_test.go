@@ -81,12 +81,6 @@ func (e *exceptTest) migrateAsPrinted() string {
 	return steps[2]
 }
 
-// downTo reverts migrations until the database is at version.
-func (e *exceptTest) downTo(version int64) {
-	e.t.Helper()
-	succeeds(e.t, migrations.DownTo(e.t.Context(), e.db.URL(), version))
-}
-
 // After the printed steps, the publication is as it was, but for weir's tables. Its subscriber sees nothing of weir's
 // work, also in new partitions, and can refresh.
 func TestInstallBesideExceptions(t *testing.T) {
@@ -117,14 +111,15 @@ func TestInstallBesideExceptions(t *testing.T) {
 func TestUpgradeBesideExceptions(t *testing.T) {
 	e := newExceptTest(t)
 	e.migrateAsPrinted()
-	const addsTable = 140 // weir.packs
-	e.downTo(addsTable - 1)
+	succeeds(t, migrations.Down(t.Context(), e.db.URL()))
+	// Step 140 adds these tables, and the later steps can be repeated.
+	e.db.Exec(t, `DROP TABLE weir.packs, weir.packed_ids, weir.packed_identities CASCADE; DELETE FROM weir.migrations WHERE version_id >= 140`)
 	e.migrateAsPrinted()
 
 	var warnings []string
 	o := migrations.Options{Warning: func(text string) { warnings = append(warnings, text) }}
 	upgrade := func() {
-		e.downTo(migrations.Latest() - 1)
+		succeeds(t, migrations.Down(t.Context(), e.db.URL()))
 		if err := migrations.UpWith(t.Context(), e.db.URL(), o); err != nil {
 			t.Fatal(err)
 		}

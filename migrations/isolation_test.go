@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 var levels = []string{"READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"}
@@ -63,7 +64,6 @@ SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_e
 	var first string
 	for _, level := range levels {
 		db := pgtest.Migrated(t)
-		db.Vet(t)
 		db.Exec(t, outbox("subject_ref = 'removed'")+";"+removeAll)
 		db.Exec(t, `INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('held', '', 'a', 'dispute')`)
 		db.Exec(t, outbox("subject_ref = 'sent'", fit)+";"+acceptAll+";"+outbox("subject_ref = 'open'", fit))
@@ -164,7 +164,7 @@ func TestUpgradeWithTwins(t *testing.T) {
 		t.Fatal(code)
 	}
 	db.Exec(t, acceptAll)
-	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+	if err := migrations.Up(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	if n := one[int](t, db, `SELECT count(DISTINCT identity_hash) FROM weir.deliveries WHERE state = 'accepted'`); n != 2 {
@@ -188,7 +188,7 @@ func TestUpgradeHashesOldItems(t *testing.T) {
 		ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
 	const items = `SELECT md5(string_agg(concat(id, state, from_state, last_error), '' ORDER BY id)) FROM weir.items`
 	before := one[string](t, db, items)
-	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+	if err := migrations.Up(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	if one[string](t, db, items) != before {

@@ -13,7 +13,7 @@ import (
 
 // lock lets one process at a time migrate. It locks the table of the versions, in a separate transaction that stays
 // open meanwhile. Unlike with an advisory lock, only roles that may write to this table can do so, and any pooler may
-// stand between. The lock's mode conflicts with itself, but not with goose's writes.
+// stand between. The lock's mode conflicts with itself, but not with writes to the table.
 type lock struct {
 	waiting func(holder string)
 	tx      *sql.Tx
@@ -22,7 +22,7 @@ type lock struct {
 // patience limits the wait for another process that migrates.
 const patience = 10 * time.Minute
 
-// Lock implements goose's Locker.
+// Lock waits for the lock. Rolling back l.tx frees it.
 func (l *lock) Lock(ctx context.Context, db *sql.DB) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -58,9 +58,6 @@ func (l *lock) try(ctx context.Context, db *sql.DB) error {
 	l.tx = tx
 	return nil
 }
-
-// Unlock implements goose's Locker.
-func (l *lock) Unlock(context.Context, *sql.DB) error { return l.tx.Rollback() }
 
 // holderOf describes the session that has the lock, as far as this role may see it; "" if there is none any more.
 func holderOf(ctx context.Context, db *sql.DB) (holder string, err error) {

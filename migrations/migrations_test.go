@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -39,9 +38,6 @@ func TestUpDownUp(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.New(t)
 	all := len(status(t, pgtest.Pooled(t, db.URL())))
-	downTo := func(version int64) func(context.Context, string) error {
-		return func(ctx context.Context, url string) error { return migrations.DownTo(ctx, url, version) }
-	}
 	refused := func(down func(context.Context, string) error) func(context.Context, string) error {
 		return func(ctx context.Context, url string) error {
 			if err := down(ctx, url); !errors.Is(err, migrations.ErrIrreversible) {
@@ -58,20 +54,8 @@ func TestUpDownUp(t *testing.T) {
 		{"down before any up", migrations.Down, 0},
 		{"up", migrations.Up, all},
 		{"up again", migrations.Up, all},
-		{"down", migrations.Down, all - 1},
-		{"up from there", migrations.Up, all},
-		{"down", migrations.Down, all - 1},
-		{"down again", migrations.Down, all - 2},
-		{"down too far", refused(downTo(withoutRoutes - 1)), all - 2},
-		{"down to the same version", downTo(int64(all - 2)), all - 2},
-		{"down to a newer version", func(ctx context.Context, url string) error {
-			if err := migrations.DownTo(ctx, url, int64(all)); !strings.Contains(fmt.Sprint(err), "can't go back") {
-				return fmt.Errorf("want a refusal, got %v", err)
-			}
-			return nil
-		}, all - 2},
-		{"down to the oldest", downTo(withoutRoutes), withoutRoutes},
-		{"down from there", refused(migrations.Down), withoutRoutes},
+		{"down", migrations.Down, migrations.Previous},
+		{"down again", refused(migrations.Down), migrations.Previous},
 		{"up after down", migrations.Up, all},
 	} {
 		if err := step.do(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
@@ -131,20 +115,5 @@ func TestUnreachable(t *testing.T) {
 		if err := migrations.Up(t.Context(), url); err == nil || !strings.HasPrefix(err.Error(), "migrate: ") {
 			t.Errorf("%s: want an error of migrate, got %v", url, err)
 		}
-	}
-}
-
-// The release's relays would never send an item that is parked.
-func TestDownReleasesParkedItems(t *testing.T) {
-	t.Parallel()
-	db := pgtest.Migrated(t)
-	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) VALUES ('t', 'r', 'test', '{}')`)
-	db.Exec(t, `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + $1::interval`, onpurpose.Park)
-	if err := migrations.DownTo(t.Context(), db.URL(), 130); err != nil {
-		t.Fatal(err)
-	}
-	var due bool
-	if err := db.Pool().QueryRow(t.Context(), `SELECT next_attempt_at <= now() FROM weir.deliveries`).Scan(&due); err != nil || !due {
-		t.Errorf("the item is still parked: %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // The manual's query for an old job fails for a mistyped meter: "weir doesn't bill it" would have both bill it.
@@ -19,7 +20,7 @@ func TestBillsAboutAMistypedMeter(t *testing.T) {
 	query := regexp.MustCompile(`SELECT [^;]*weir\.bills[^;]*`).FindString(string(page))
 	db := pgtest.AtVersion(t, 62)
 	job := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`, `GRANT EXECUTE ON FUNCTION weir.bills TO %s`)
-	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+	if err := migrations.Up(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	db.Exec(t, `

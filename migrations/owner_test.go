@@ -37,7 +37,6 @@ func TestTheOwnerNeedsNoSuperuser(t *testing.T) {
 // too.
 func TestEnqueueRefusesAloneWhatIsUnfit(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)

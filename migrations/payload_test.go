@@ -96,7 +96,6 @@ func TestPayloadProblem(t *testing.T) {
 func TestDoorKeepsToTheRule(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	text, err := os.ReadFile("../internal/base/payload/testdata/cases.txt")
 	if err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package migrations
 import (
 	"context"
 	_ "embed" // privileges.txt
-	"fmt"
 	"slices"
 	"strings"
 
@@ -93,47 +92,4 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 		}
 	}
 	return excess, err
-}
-
-const objectsSQL = `
-SELECT coalesce(array_agg(oid), '{}')::text
-  FROM (SELECT oid FROM pg_class WHERE relnamespace = to_regnamespace('weir')
-         UNION ALL
-        SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('weir')
-         UNION ALL
-        SELECT oid FROM pg_namespace WHERE nspname = 'weir') o`
-
-// undefaultSQL returns the statements that take back what default privileges gave on objects that aren't in $1.
-// Migrations derive grants from those on older tables, so in a new installation such roles lose everything.
-const undefaultSQL = `
-SELECT format('REVOKE %s ON %s %s FROM %s',
-              CASE WHEN installing THEN 'ALL' ELSE string_agg(DISTINCT a.privilege_type, ', ') END,
-              o.kind, o.name, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
-  FROM (SELECT oid, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END AS kind, CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END AS type,
-               oid::regclass::text AS name, relowner AS owner
-          FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p', 'v', 'S')
-         UNION ALL
-        SELECT oid, 'ROUTINE', 'f', oid::regprocedure::text, proowner
-          FROM pg_proc WHERE pronamespace = 'weir'::regnamespace
-         UNION ALL
-        SELECT oid, 'SCHEMA', 'n', 'weir', nspowner FROM pg_namespace WHERE nspname = 'weir') o
- CROSS JOIN (SELECT to_regclass('weir.outbox')::oid <> ALL ($1::text::oid[])) i (installing)
-  JOIN pg_default_acl d ON d.defaclrole = o.owner AND d.defaclnamespace IN (0, 'weir'::regnamespace)
- CROSS JOIN LATERAL aclexplode(d.defaclacl) a
- WHERE o.oid <> ALL ($1::text::oid[])
-   AND a.grantee <> o.owner
-   AND (installing OR d.defaclobjtype = o.type::"char")
- GROUP BY o.kind, o.name, a.grantee, installing`
-
-// undefault takes back what ALTER DEFAULT PRIVILEGES gave to others on new objects. It is meant for the application's
-// own tables; on weir's it would let producers change what is billed.
-func undefault(ctx context.Context, s session, known string) error {
-	revokes, err := fetch.Values[string](ctx, s, "read default privileges", undefaultSQL, known)
-	if len(revokes) == 0 {
-		return err
-	}
-	if _, err := s.db.ExecContext(ctx, strings.Join(revokes, ";\n")); err != nil {
-		return fmt.Errorf("revoke default privileges: %w", err)
-	}
-	return nil
 }

@@ -277,7 +277,7 @@ func TestProducersKeepTheirGrants(t *testing.T) {
 	db := pgtest.AtVersion(t, 3)
 	producer := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`, `GRANT INSERT, SELECT (id, identity, payload) ON weir.outbox TO %s`)
 	db.Exec(t, outbox("subject_ref = 'before'"))
-	if err := pgtest.Migrate(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
+	if err := migrations.Up(t.Context(), pgtest.Pooled(t, db.URL())); err != nil {
 		t.Fatal(err)
 	}
 	for _, statement := range []string{

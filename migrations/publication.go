@@ -7,16 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// publish restores the publication that the relay reads, named weir.
-func publish(ctx context.Context, s session) error {
-	if _, err := s.db.ExecContext(ctx, publishSQL); err != nil {
-		return fmt.Errorf("publication weir: %w", err)
-	}
-	return nil
-}
-
-// publishSQL restores the publication that the migrations created. If somebody drops it or removes a table from it, no
-// migration would bring that back. Additional tables and columns stay.
+// publishSQL creates the publication that the relay reads, or restores it if somebody has changed it. It has only what it
+// takes to wake a lane and to keep the counts. Additional tables and columns stay.
 const publishSQL = `
 DO $$
 DECLARE

@@ -38,10 +38,7 @@ func checkPublished(ctx context.Context, db Queryer, o Options) error {
 	if err != nil || version >= Latest() {
 		return err
 	}
-	added, err := tablesAfter(version)
-	if err != nil {
-		return err
-	}
+	added := tablesAfter(version)
 	var refused, warned []sweeping
 	for _, p := range all {
 		switch {
@@ -69,11 +66,7 @@ const copySequencesSQL = `SELECT format('CREATE SCHEMA IF NOT EXISTS weir; CREAT
 // refusal returns the error that says how to migrate without stopping a subscriber. EXCEPT can only name tables that
 // exist, and migrations write to the tables that they create. So a publication can't be FOR ALL TABLES while they run.
 func refusal(refused []sweeping) error {
-	tables, err := tablesAfter(0)
-	if err != nil {
-		return err
-	}
-	tables = append(tables, versions)
+	tables := append(tablesAfter(0), versions)
 	var before, after []string
 	hasSequences := false
 	for _, p := range refused {
@@ -141,28 +134,20 @@ func namesOf(publications []sweeping) string {
 // with its parent.
 var createsTable = regexp.MustCompile(`(?m)^CREATE TABLE (?:IF NOT EXISTS )?(weir\.\w+) \(`)
 
-// tablesAfter returns the tables that the migrations after version create, as far as EXCEPT must name them.
-func tablesAfter(version int64) ([]string, error) {
-	all, err := sources()
-	if err != nil {
-		return nil, err
-	}
-	var tables []string
-	for _, m := range all {
-		if m.version <= version {
-			continue
+// tablesAfter returns the tables that a database with the given version lacks, as far as EXCEPT must name them.
+func tablesAfter(version int64) (tables []string) {
+	var statements []string
+	if version == 0 {
+		for _, o := range currentSource().tables() {
+			statements = append(statements, o.SQL)
 		}
-		for _, match := range createsTable.FindAllStringSubmatch(strings.Join(m.statements, ""), -1) {
-			tables = append(tables, match[1])
+	} else {
+		for _, s := range stepsAfter(version) {
+			statements = append(statements, s.Additions...)
 		}
 	}
-	return tables, nil
-}
-
-// installed returns the latest migration that the database has, or 0.
-func installed(ctx context.Context, db Queryer) (version int64, err error) {
-	if ever, err := migrated(ctx, db); !ever {
-		return 0, err
+	for _, match := range createsTable.FindAllStringSubmatch(strings.Join(statements, "\n"), -1) {
+		tables = append(tables, match[1])
 	}
-	return fetch.Value[int64](ctx, db, "read the schema's version", `SELECT coalesce(max(version_id), 0) FROM `+versions)
+	return tables
 }

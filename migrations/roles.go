@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed" // grants.txt
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -116,8 +117,8 @@ func mayGrant(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	d, err := Compare(ctx, tx)
-	if err == nil && len(d.Missing) > 0 {
-		err = fmt.Errorf("the schema lacks migration %d: run weir migrate up first", slices.Min(d.Missing))
+	if err == nil && d.Older() {
+		err = errors.New("the schema is older than this program: run weir migrate up first")
 	}
 	return err
 }

@@ -11,15 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// The last schemas on which some earlier relays may work. The next migration refuses while one runs, and its trigger on
-// weir.relays keeps them out afterwards.
-const (
-	// lastWithoutRoutes is that of release 0.11.0, whose relays don't know whether an item has gone to Stripe as a single
-	// call or on the stream. Stripe may bill a repeat on the other route again.
-	lastWithoutRoutes = 118
-	// lastWithoutPacks admits the relays of release 0.12.0, which don't see packed items.
-	lastWithoutPacks = 140
-)
+// lastForEarlierRelays is the last version on which relays of earlier releases may work. An upgrade from there refuses while
+// one runs, and the trigger weir.refuse_earlier_release keeps them out afterwards.
+const lastForEarlierRelays = 155
 
 // ErrRelaysRun is in the error of Up and Down if relays have to be stopped first. That error names the relays.
 var ErrRelaysRun = errors.New("relays are running")
@@ -30,7 +24,7 @@ var ErrRelaysRun = errors.New("relays are running")
 // of the server, it may have yet to reconnect. Any other relay runs as long as its row is valid (home.PresentFor).
 // Release 0.1.0 has no such rows, and shows only by its stream and its leases.
 var findRelaysSQL = fmt.Sprintf(`
-        IF to_regclass('weir.relays') IS NOT NULL THEN
+        IF schema_version >= 8 THEN
             SELECT string_agg(format('%%s (version %%s)', r.owner, r.version), ', ' ORDER BY r.owner) INTO running
               FROM weir.relays r, jsonb_path_query_first(r.lanes, '$.*.takeover.lock ? (@ != 0)') life_lock
              WHERE EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
@@ -38,7 +32,7 @@ var findRelaysSQL = fmt.Sprintf(`
                               AND l.classid = %d AND l.objid = life_lock::bigint AND l.objsubid = 2)
                 OR r.seen_at > clock_timestamp() - interval '2 minutes'
                    AND (life_lock IS NULL OR r.seen_at < pg_postmaster_start_time());
-        ELSIF to_regclass('weir.checkpoints') IS NOT NULL THEN
+        ELSIF schema_version > 0 THEN
             SELECT string_agg(name, ', ' ORDER BY name) INTO running
               FROM (SELECT 'the reader of the slot ' || c.slot AS name
                       FROM weir.checkpoints c JOIN pg_replication_slots s ON s.slot_name::text = c.slot
@@ -51,12 +45,14 @@ var findRelaysSQL = fmt.Sprintf(`
 func refuseRelaysSQL(condition, advice string) string {
 	return fmt.Sprintf(`DO $relays$
 DECLARE
-    running text;
+    running        text;
+    schema_version bigint;
 BEGIN
     IF to_regclass('weir.migrations') IS NULL THEN
         RETURN;
     END IF;
-    IF (SELECT max(version_id) FROM weir.migrations) %s THEN%s
+    SELECT max(version_id) INTO schema_version FROM weir.migrations;
+    IF schema_version %s THEN%s
     END IF;
     IF running IS NOT NULL THEN
         RAISE EXCEPTION '%s: %%. %s', running USING ERRCODE = 'object_in_use', TABLE = 'relays';
@@ -70,13 +66,12 @@ const stopAdvice = " Stop them, or with Helm scale to zero (--set replicas=0, wi
 	" Producers can keep running. A relay that was killed may count as running for two minutes"
 
 var (
-	// refuseUpgradeSQL comes before an upgrade changes anything. It also ends a migration that sets the trigger, which
-	// has then locked weir.relays: so no relay joins between the check and the trigger.
-	refuseUpgradeSQL = refuseRelaysSQL(fmt.Sprint("<= ", lastWithoutPacks),
-		"Relays of release 0.12.0 or earlier could bill twice on the new schema.")
+	// refuseUpgradeSQL comes before an upgrade changes anything. It runs again once the upgrade has replaced the trigger,
+	// and so has locked weir.relays: no relay joins between that check and the trigger.
+	refuseUpgradeSQL = refuseRelaysSQL(fmt.Sprint("<= ", lastForEarlierRelays),
+		"Relays of an earlier release could bill wrongly on the new schema.")
 
-	refuseDowngradeSQL = refuseRelaysSQL(fmt.Sprint("> ", lastWithoutRoutes),
-		"They need what this migration has added.")
+	refuseDowngradeSQL = refuseRelaysSQL(fmt.Sprint("> ", Previous), "They need what the rollback removes.")
 )
 
 // CheckRelays returns an error with ErrRelaysRun if Up would refuse because of the relays that run. It changes nothing,

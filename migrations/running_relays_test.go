@@ -15,27 +15,19 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// withoutRoutes is the schema of release 0.11.0.
-const withoutRoutes = 118
-
-// oldJoinSQL is how the releases from 0.2.0 to 0.11.0 write their row.
-const oldJoinSQL = `
+// oldJoinSQL returns how a relay of the previous release writes its row.
+func oldJoinSQL(owner, lanes string) string {
+	return fmt.Sprintf(`
+SET LOCAL weir.packs = known;
 INSERT INTO weir.relays AS r (owner, version, started_at, lanes)
-VALUES ($1, '0.11.0', now(), $2::text::jsonb)
+VALUES ('%s', '0.13.0', now(), '%s')
     ON CONFLICT (owner) DO UPDATE
-   SET version = excluded.version, started_at = excluded.started_at, seen_at = excluded.seen_at, lanes = excluded.lanes`
+   SET version = excluded.version, started_at = excluded.started_at, seen_at = excluded.seen_at, lanes = excluded.lanes`, owner, lanes)
+}
 
 func schemaVersion(t *testing.T, db *pgtest.DB) int64 {
 	t.Helper()
 	return one[int64](t, db, `SELECT max(version_id) FROM weir.migrations`)
-}
-
-// released returns a database with the schema of release 0.11.0.
-func released(t *testing.T) *pgtest.DB {
-	t.Helper()
-	db := pgtest.Migrated(t)
-	succeeds(t, migrations.DownTo(t.Context(), db.URL(), withoutRoutes))
-	return db
 }
 
 // holdLifeLock opens the session of a relay, and returns the lanes of its row. kill ends that session.
@@ -60,20 +52,19 @@ func refusedFor(t *testing.T, err error, relays string) {
 
 func TestUpgradeWaitsForOldRelaysToEnd(t *testing.T) {
 	db := released(t)
-	db.Vet(t)
 	url := pgtest.Pooled(t, db.URL())
 	working, killWorking := holdLifeLock(t, db)
 	frozen, killFrozen := holdLifeLock(t, db)
-	db.Exec(t, oldJoinSQL, "working", working)
-	db.Exec(t, oldJoinSQL, "frozen", frozen)
-	db.Exec(t, oldJoinSQL, "pooled", `{"stripe": {}}`)
-	db.Exec(t, oldJoinSQL, "killed", `{"stripe": {"takeover": {"lock": 7}}}`)
+	db.Exec(t, oldJoinSQL("working", working))
+	db.Exec(t, oldJoinSQL("frozen", frozen))
+	db.Exec(t, oldJoinSQL("pooled", `{"stripe": {}}`))
+	db.Exec(t, oldJoinSQL("killed", `{"stripe": {"takeover": {"lock": 7}}}`))
 	db.Exec(t, `UPDATE weir.relays SET seen_at = now() - interval '1 hour' WHERE owner = 'frozen'`)
 
-	const all = "frozen (version 0.11.0), pooled (version 0.11.0), working (version 0.11.0)"
+	const all = "frozen (version 0.13.0), pooled (version 0.13.0), working (version 0.13.0)"
 	refusedFor(t, migrations.CheckRelays(t.Context(), url), all)
 	refusedFor(t, migrations.Up(t.Context(), url), all)
-	if got := schemaVersion(t, db); got != withoutRoutes {
+	if got := schemaVersion(t, db); got != migrations.Previous {
 		t.Fatalf("the schema has version %d", got)
 	}
 
@@ -90,12 +81,12 @@ func TestRestartDoesNotEndARelay(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	url := pgtest.Installed(t, nil).URL("postgres")
-	succeeds(t, migrations.DownTo(t.Context(), url, withoutRoutes))
+	succeeds(t, migrations.Down(t.Context(), url))
 	_, err := pgtest.OpenUnpooled(t, url).Exec(t.Context(), `
 INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes)
-VALUES ('a', '0.11.0', now(), pg_postmaster_start_time() - interval '1 second', '{"stripe": {"takeover": {"lock": 7}}}')`)
+VALUES ('a', '0.13.0', now(), pg_postmaster_start_time() - interval '1 second', '{"stripe": {"takeover": {"lock": 7}}}')`)
 	succeeds(t, err)
-	refusedFor(t, migrations.Up(t.Context(), url), "a (version 0.11.0)")
+	refusedFor(t, migrations.Up(t.Context(), url), "a (version 0.13.0)")
 }
 
 // An old relay that has joined goes on sending, even if it can't renew its row. So none may join after the first check.
@@ -104,7 +95,7 @@ func TestRelayThatJoinsDuringTheUpgradeStopsIt(t *testing.T) {
 	joining, err := db.Pool().Begin(t.Context())
 	succeeds(t, err)
 	defer joining.Rollback(t.Context())
-	_, err = joining.Exec(t.Context(), oldJoinSQL, "late", `{}`)
+	_, err = joining.Exec(t.Context(), oldJoinSQL("late", `{}`))
 	succeeds(t, err)
 
 	ended := make(chan error, 1)
@@ -115,8 +106,8 @@ func TestRelayThatJoinsDuringTheUpgradeStopsIt(t *testing.T) {
 		return one[bool](t, db, `SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'weir.relays'::regclass AND NOT granted)`)
 	})
 	succeeds(t, joining.Commit(t.Context()))
-	refusedFor(t, <-ended, "late (version 0.11.0)")
-	if got := schemaVersion(t, db); got != withoutRoutes {
+	refusedFor(t, <-ended, "late (version 0.13.0)")
+	if got := schemaVersion(t, db); got != migrations.Previous {
 		t.Errorf("the schema has version %d", got)
 	}
 }
@@ -138,7 +129,7 @@ UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_token = 1
 		db := pgtest.AtVersion(t, release.schema)
 		db.Exec(t, release.runs)
 		refusedFor(t, migrations.Up(t.Context(), db.URL()), release.name)
-		for _, script := range []migrations.Script{{}, {From: release.schema}, {From: release.schema, SingleTransaction: true}} {
+		for _, script := range []migrations.Script{{From: release.schema}, {From: release.schema, SingleTransaction: true}} {
 			sql, err := script.SQL()
 			succeeds(t, err)
 			if err := psql(t, db, sql); err == nil || !strings.Contains(err.Error(), "relays are running: "+release.name) {
@@ -184,41 +175,18 @@ func join(t *testing.T, db *pgtest.DB) home.Relay {
 func TestOnlyNewRelaysJoinTheNewSchema(t *testing.T) {
 	db := pgtest.Migrated(t)
 	join(t, db)
-	_, err := db.Pool().Exec(t.Context(), oldJoinSQL, "old", `{}`)
+	_, err := db.Pool().Exec(t.Context(), oldJoinSQL("old", `{}`))
 	if err == nil || !strings.Contains(err.Error(), "stop it and start the new release") {
 		t.Errorf("want the old relay refused, got %v", err)
-	}
-	_, err = db.Pool().Exec(t.Context(), `SET LOCAL weir.routes = known; UPDATE weir.relays SET version = '0.12.0'`)
-	if err == nil || !strings.Contains(err.Error(), "stop it and start the new release") {
-		t.Errorf("want a relay of 0.12.0 refused, got %v", err)
 	}
 	succeeds(t, migrations.Up(t.Context(), db.URL())) // beside the new relay
 }
 
-func TestRollbackWaitsForRelaysAndStreamedItems(t *testing.T) {
+func TestRollbackWaitsForRelays(t *testing.T) {
 	db := pgtest.Migrated(t)
 	me := join(t, db)
 	refusedFor(t, migrations.Down(t.Context(), db.URL()), "new (version 1.0.0)")
 	succeeds(t, home.Leave(t.Context(), db.Pool(), me, ""))
-
-	db.Exec(t, `
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-SELECT 't', ref, 'test', '1', '{}' FROM unnest('{streamed,single,unsent}'::text[]) ref;
-UPDATE weir.deliveries
-   SET state = 'leased', from_state = state, lease_token = 1, attempts = 1, first_attempt_at = now(),
-       lease_owner = 'new', lease_expires_at = now(), streamed = id = 1
- WHERE id < 3`)
-	for _, next := range []string{
-		`state = 'uncertain', last_error = 'timeout', lease_owner = NULL, lease_expires_at = NULL`,
-		`state = 'accepted', accepted_at = now()`,
-	} {
-		err := migrations.Down(t.Context(), db.URL())
-		if err == nil || !strings.Contains(err.Error(), "(1, such as item 1)") || schemaVersion(t, db) != migrations.Latest() {
-			t.Fatalf("before %s: want a refusal, got %v", next, err)
-		}
-		db.Exec(t, `UPDATE weir.deliveries SET from_state = state, `+next+` WHERE id = 1`)
-	}
-
-	succeeds(t, migrations.DownTo(t.Context(), db.URL(), withoutRoutes))
-	db.Exec(t, oldJoinSQL, "old", `{}`)
+	succeeds(t, migrations.Down(t.Context(), db.URL()))
+	db.Exec(t, oldJoinSQL("old", `{}`))
 }

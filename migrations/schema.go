@@ -2,6 +2,7 @@ package migrations
 
 import (
 	"context"
+	"crypto/md5"
 	"crypto/sha256"
 	_ "embed" // schema.json
 	"encoding/json"
@@ -16,18 +17,20 @@ import (
 type Part struct {
 	// Name is what is compared: kind, name, and text that every version of Postgres writes the same way.
 	Name string `json:"name"`
-	// Statement creates it.
+	// Statement creates a part of a table. It is "" for a function, view or trigger, which Up restores.
 	Statement string `json:"statement"`
 }
 
-// Optional reports whether weir works without the part: the relay holds the items that weir.vet, once a trigger, would
-// refuse earlier. ALWAYS matters only in a session that acts as a replica, and a restore with --disable-triggers loses it.
+// OfTable reports whether the part is a table or belongs to one, so that only a person can restore it.
+func (p Part) OfTable() bool { return p.Statement != "" }
+
+// Optional reports whether weir works without the part. The relay holds the items that weir.vet would refuse earlier.
+// ALWAYS matters only in a session that acts as a replica, and a restore with --disable-triggers loses it.
 func (p Part) Optional() bool {
-	vets := strings.HasPrefix(p.Name, "function vet(text") || strings.HasSuffix(p.Name, "TRIGGER vet") || p.Name == "trigger vet of outbox"
-	return vets || strings.Contains(p.Name, " ENABLE ALWAYS ")
+	return strings.HasPrefix(p.Name, "function vet ") || strings.Contains(p.Name, " ENABLE ALWAYS ")
 }
 
-// schema lists the parts that the migrations create. A test writes it.
+// schema lists the parts of the tables, as Postgres prints them. A test writes it.
 //
 //go:embed schema.json
 var schema []byte
@@ -51,8 +54,7 @@ SELECT 3, alter || 'SET LOGGED', alter || 'SET LOGGED' FROM t WHERE relpersisten
  UNION ALL
 SELECT 3, alter || 'REPLICA IDENTITY DEFAULT', alter || 'REPLICA IDENTITY DEFAULT' FROM t WHERE relreplident = 'd'
  UNION ALL
-SELECT 4, format('function %s(%s) %s', proname, oidvectortypes(proargtypes), md5(prosrc)), pg_get_functiondef(oid)
-  FROM pg_proc WHERE pronamespace = to_regnamespace('weir') AND prokind = 'f'
+SELECT 4, format('function %s %s', proname, md5(prosrc)), '' FROM pg_proc WHERE pronamespace = to_regnamespace('weir')
  UNION ALL
 SELECT 5, format('constraint %s of %s', conname, relname), alter || format('ADD CONSTRAINT %I %s', conname, pg_get_constraintdef(c.oid))
   FROM t JOIN pg_constraint c ON conrelid = t.oid AND contype IN ('c', 'f', 'p', 'u', 'x')
@@ -60,16 +62,14 @@ SELECT 5, format('constraint %s of %s', conname, relname), alter || format('ADD 
 SELECT 6, 'index ' || pg_get_indexdef(indexrelid), regexp_replace(pg_get_indexdef(indexrelid), ' INDEX ', ' INDEX CONCURRENTLY ')
   FROM t JOIN pg_index ON indrelid = t.oid AND indisvalid AND NOT EXISTS (SELECT FROM pg_constraint WHERE conindid = indexrelid)
  UNION ALL
-SELECT 7, format('trigger %s of %s', tgname, relname), pg_get_triggerdef(g.oid)
-  FROM t JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal
+SELECT 7, format(part, tgname, relname), ''
+  FROM pg_class c
+  JOIN pg_trigger ON tgrelid = c.oid AND NOT tgisinternal AND tgparentid = 0
+  JOIN (VALUES ('OA', 'trigger %s of %s'), ('A', 'ALTER TABLE weir.%2$s ENABLE ALWAYS TRIGGER %1$s')) e (enabled, part)
+    ON strpos(enabled, tgenabled::text) > 0
+ WHERE relnamespace = to_regnamespace('weir')
  UNION ALL
-SELECT 8, alter || format('%s TRIGGER %I', how, tgname),
-       alter || format('%s TRIGGER %I', CASE tgenabled WHEN 'A' THEN 'ENABLE ALWAYS' ELSE how END, tgname)
-  FROM t JOIN pg_trigger g ON tgrelid = t.oid AND NOT tgisinternal
-  JOIN (VALUES ('O', 'ENABLE'), ('A', 'ENABLE'), ('A', 'ENABLE ALWAYS')) e (enabled, how) ON enabled = tgenabled::text
- UNION ALL
-SELECT 9, 'view ' || relname, format('CREATE VIEW weir.%I AS %s', relname, pg_get_viewdef(oid))
-  FROM pg_class WHERE relnamespace = to_regnamespace('weir') AND relkind = 'v'
+SELECT 8, 'view ' || relname, '' FROM pg_class WHERE relnamespace = to_regnamespace('weir') AND relkind = 'v'
 ) parts ORDER BY kind, name COLLATE "C"`
 
 // Parts returns the parts that the database has.
@@ -79,14 +79,30 @@ func parts(ctx context.Context, db Queryer, columns string) ([]Part, error) {
 	return fetch.Structs[Part](ctx, db, "read the schema", strings.Replace(partsSQL, ":columns", columns, 1))
 }
 
-// created returns the parts of schema. It doesn't keep them: they take a megabyte, and a relay rarely needs them.
+// created returns the parts of a complete schema. It doesn't keep them, since a relay rarely needs them.
 func created() (made []Part, err error) {
 	err = json.Unmarshal(schema, &made)
+	for _, o := range currentSource() {
+		switch o.Kind {
+		case "function":
+			_, body := o.headAndBody()
+			made = append(made, Part{Name: fmt.Sprintf("%s %x", o.ID(), md5.Sum([]byte(body)))})
+		case "view":
+			made = append(made, Part{Name: o.ID()})
+		case "trigger":
+			table, name, _ := strings.Cut(o.Name, ".")
+			made = append(made, Part{Name: fmt.Sprintf("trigger %s of %s", name, table)})
+			if strings.Contains(o.SQL, " ENABLE ALWAYS ") {
+				made = append(made, Part{Name: fmt.Sprintf("ALTER TABLE weir.%s ENABLE ALWAYS TRIGGER %s", table, name)})
+			}
+		}
+	}
 	return made, err
 }
 
-// Lacks returns the parts that somebody has dropped, disabled or replaced since the migrations, in an order in which
-// they can be created again. It is meaningful only if Compare finds no difference. It ignores additional parts.
+// Lacks returns the parts that somebody has dropped, disabled or replaced since the migration. Those of tables come
+// first, in an order in which they can be created again.
+// It is meaningful only if Compare finds no difference. It ignores additional parts.
 func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
 	if same, err := stillComplete(ctx, db); same || err != nil {
 		return nil, err
@@ -105,13 +121,9 @@ func Lacks(ctx context.Context, db Queryer) ([]Part, error) {
 		return nil, fmt.Errorf("read schema.json: %w", err)
 	}
 	for _, p := range made {
-		if there[p.Name] {
-			continue
+		if !there[p.Name] {
+			lacks = append(lacks, p)
 		}
-		if strings.HasPrefix(p.Name, "function ") || strings.HasPrefix(p.Name, "view ") {
-			p.Statement = block(execute(p.Statement)) // revokes what Postgres grants on a new object
-		}
-		lacks = append(lacks, p)
 	}
 	if len(lacks) == 0 {
 		complete.Store(new(digestOf(found)))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,10 +14,9 @@ import (
 	"github.com/weir-relay/weir/migrations"
 )
 
-// schema.json is what the migrations make.
+// schema.json has the tables of a new installation.
 func TestSchemaIsWhatTheMigrationsMake(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	made, err := migrations.Parts(t.Context(), pgtest.Open(t, db.URL(), nil))
 	if err != nil {
 		t.Fatal(err)
@@ -29,6 +29,7 @@ func TestSchemaIsWhatTheMigrationsMake(t *testing.T) {
 		}
 		return
 	}
+	made = slices.DeleteFunc(made, func(p migrations.Part) bool { return !p.OfTable() })
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
@@ -43,14 +44,14 @@ func TestSchemaIsWhatTheMigrationsMake(t *testing.T) {
 		}
 	}
 	if was, err := os.ReadFile(file); err != nil || !bytes.Equal(was, text.Bytes()) {
-		t.Errorf("the migrations make another schema than %s says: go run ./internal/lab/migration rewrites it, %v", file, err)
+		t.Errorf("the tables aren't as %s says: make schema rewrites it, %v", file, err)
 	}
 }
 
-// What somebody has dropped or switched off is named, with the statement that makes it again; that statement does.
+// What somebody has dropped or switched off is named. A part of a table has the statement that restores it, and Up
+// restores the others.
 func TestLacksAreNamedAndMended(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	pool := pgtest.Open(t, db.URL(), nil)
 	for _, harm := range []string{
 		`DROP INDEX weir.deliveries_open_idx, weir.deliveries_identity_idx, weir.deliveries_attention_idx`,
@@ -75,8 +76,11 @@ func TestLacksAreNamedAndMended(t *testing.T) {
 			if strings.Contains(p.Name, "relays.started_at") {
 				db.Exec(t, `TRUNCATE weir.relays`)
 			}
-			db.Exec(t, p.Statement)
+			if p.OfTable() {
+				db.Exec(t, p.Statement)
+			}
 		}
+		succeeds(t, migrations.Up(t.Context(), db.URL()))
 		if lacks, err := migrations.Lacks(t.Context(), pool); err != nil || len(lacks) > 0 {
 			t.Errorf("%s: after mending it lacks %+v, %v", harm, lacks, err)
 		}

@@ -2,10 +2,7 @@ package migrations
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -38,9 +35,9 @@ func revive(ctx context.Context, s session) error {
 		if _, err := tx.Exec(ctx, refuseRowsSQL); err != nil {
 			return err
 		}
-		version, err := recognise(ctx, tx)
+		version, err := versionOfStructure(ctx, tx)
 		if err != nil {
-			return fmt.Errorf("%s is empty, so find the schema's version: %w", versions, err)
+			return err
 		}
 		for _, sql := range []string{
 			fmt.Sprintf(`INSERT INTO %s (version_id, is_applied) SELECT generate_series(0, %d), true`, versions, version),
@@ -83,74 +80,12 @@ BEGIN
 END
 $$`
 
-// asideSQL makes room for a second schema.
-const asideSQL = `
-DO $$
-BEGIN
-    DROP PUBLICATION IF EXISTS weir;
-    ALTER SCHEMA weir RENAME TO weir_as_loaded;
-    CREATE SCHEMA weir;
-    CREATE TABLE weir.migrations (LIKE weir_as_loaded.migrations);
-END
-$$`
-
-// recognise returns the version of the schema. It applies the migrations beside it, compares after each, and takes that
-// back. Of the versions whose parts are all there, the one that explains the most wins.
-func recognise(ctx context.Context, tx pgx.Tx) (version int64, err error) {
-	loaded, err := Parts(ctx, tx)
-	if err != nil {
-		return 0, err
+// versionOfStructure returns the version from which Up goes on. A structure from before weir.applied_source doesn't say its
+// version. It passes for the first, since the steps up to there can be repeated on any of those.
+func versionOfStructure(ctx context.Context, db Queryer) (int64, error) {
+	const step = "read the version of the structure"
+	if says, err := fetch.Value[bool](ctx, db, step, `SELECT to_regclass('weir.applied_source') IS NOT NULL`); !says {
+		return 1, err
 	}
-	statements := map[string]string{}
-	for _, p := range loaded {
-		statements[p.Name] = p.Statement
-	}
-	all, err := sources()
-	if err != nil {
-		return 0, err
-	}
-	trial, err := tx.Begin(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, trial.Rollback(ctx)) }()
-	if _, err := trial.Exec(ctx, asideSQL); err != nil {
-		return 0, err
-	}
-	best := 0
-	for _, m := range all {
-		if _, err := trial.Conn().PgConn().Exec(ctx, m.inTransaction()).ReadAll(); err != nil {
-			return 0, fmt.Errorf("try migration %d: %w", m.version, err)
-		}
-		score, err := likeness(ctx, trial, statements)
-		if err != nil {
-			return 0, err
-		}
-		if score > best {
-			best = score
-			version = m.version
-		}
-	}
-	if version == 0 {
-		return 0, errors.New("it is none that this program knows: use the weir that has migrated the dumped " +
-			"database, and load the dump unchanged")
-	}
-	return version, nil
-}
-
-// likeness counts the names and statements that the schema of db shares with a loaded one. It is 0 if that lacks a part.
-func likeness(ctx context.Context, db Queryer, loaded map[string]string) (score int, _ error) {
-	named, err := parts(ctx, db, "name, ''")
-	if err != nil || slices.ContainsFunc(named, func(p Part) bool { return loaded[p.Name] == "" && !p.Optional() }) {
-		return 0, err
-	}
-	made, err := Parts(ctx, db)
-	ungrouped := strings.NewReplacer("(", "", ")", "") // a dump regroups conditions
-	for _, p := range made {
-		score++
-		if ungrouped.Replace(loaded[p.Name]) == ungrouped.Replace(p.Statement) {
-			score++
-		}
-	}
-	return score, err
+	return fetch.Value[int64](ctx, db, step, `SELECT version FROM weir.applied_source`)
 }

@@ -30,20 +30,20 @@ SELECT weir.attach_usage('jobs'), weir.extend_usage()`
 func TestStructureWorksAfterUp(t *testing.T) {
 	pgtest.LongCore(t)
 	t.Parallel()
-	revived(t, migrations.Latest())
+	revived(t, pgtest.Migrated(t))
 }
 
 func TestStructuresOfReleasesWorkAfterUp(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	for _, version := range []int64{2, 37, 62} {
-		t.Run(fmt.Sprint(version), func(t *testing.T) { revived(t, version) })
+	for _, version := range []int64{2, 37, 62, 130, 155} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) { revived(t, pgtest.AtVersion(t, version)) })
 	}
 }
 
-func revived(t *testing.T, version int64) {
+func revived(t *testing.T, original *pgtest.DB) {
 	const attaches, guards = 37, 47
-	original := pgtest.AtVersion(t, version)
+	version := schemaVersion(t, original)
 	if version >= attaches {
 		original.Exec(t, attachedSQL)
 	}

@@ -20,10 +20,7 @@ func TestTablesAfterFindsEveryLoggedTable(t *testing.T) {
 			want = append(want, match[1])
 		}
 	}
-	got, err := tablesAfter(0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	got := tablesAfter(0)
 	slices.Sort(got)
 	slices.Sort(want)
 	if len(want) == 0 || !slices.Equal(got, want) {

@@ -44,7 +44,6 @@ func enqueueByTheRule(t *testing.T, db *pgtest.DB, payload string) (refused bool
 // weir.enqueue refuses a malformed payload, but no usage for its date. A plain INSERT leaves both to the relay.
 func TestVet(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	kept := 0
 	for _, tt := range []struct{ name, lane, payload, refusal string }{
 		{"fine", "stripe", now(), ""},
@@ -81,7 +80,6 @@ func TestVet(t *testing.T) {
 func TestVetAgreesWithTheRule(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	times := one[[]string](t, db, `
 SELECT array_agg(at::text)
   FROM (SELECT to_jsonb(month || lpad(day::text, 2, '0') || clock)
@@ -106,7 +104,6 @@ SELECT array_agg(at::text)
 // The rule more than doubles the cost of an enqueue, so the usual kinds of payload must pass without it.
 func TestUsualPayloadsArePlain(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	db.Exec(t, `CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb) RETURNS text
 		RETURN 'unusual: the rule has read it'`)
 	for payload, plain := range map[string]bool{
@@ -127,7 +124,6 @@ func TestUsualPayloadsArePlain(t *testing.T) {
 // Which lanes send to Stripe is what their relays say.
 func TestVetAsksTheRelays(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	db.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes)
 		VALUES ('r', '1', now(), '{"stripe": {"type": "null"}, "billing": {"type": "stripe"}, "fees": {"type": "stripe"}}')`)
 	for lane, want := range map[string]bool{"stripe": false, "billing": true, "other": false, "fees": true} {

@@ -14,7 +14,6 @@ import (
 // transaction get their errors.
 func TestMismatchWhenSerializable(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	tx := begin(t, db)
 	first := mustEnqueue(t, tx, usage("usage:1"))[0]
 	commit(t, tx)

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // When the database's clock leaps, every relay's report is suddenly old. Idle relays renew theirs with the next check.
@@ -32,7 +33,7 @@ func TestRelaysStayListedWhenTheClockLeaps(t *testing.T) {
 	env, err := clock.Environment()
 	must(err)
 	url := pgtest.Cluster(t, postgres.Options{NoFsync: true, Env: env}).URL("postgres")
-	must(pgtest.Migrate(t.Context(), url))
+	must(migrations.Up(t.Context(), url))
 	pool := pgtest.Open(t, url, nil)
 	for _, lane := range []string{"one", "two"} {
 		r := start(t, url, newProvider(), func(c *Config) {

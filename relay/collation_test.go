@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // After an upgrade of the system's libraries the same text may sort elsewhere, under indexes that were built
@@ -15,7 +16,7 @@ import (
 func TestSortOrderChangesUnderTheRelay(t *testing.T) {
 	pgtest.Long(t)
 	db := pgtest.Sorted(t, "en")
-	if err := pgtest.Migrate(t.Context(), db.URL()); err != nil {
+	if err := migrations.Up(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	// What was settled long ago keeps the plans away from the primary key.

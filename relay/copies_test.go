@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 const usages = 5
@@ -89,7 +90,7 @@ func testCopies(t *testing.T, bin postgres.Binaries, installed []postgres.Binari
 	original := pgtest.Cluster(t, postgres.Options{Binaries: bin})
 	execute(t, original.URL("postgres"), `CREATE DATABASE app`)
 	url := original.URL("app")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	deliver := func(states map[machine.State]int) {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // makeCopies makes all copies at one moment of the life of the original, which runs on bin.
@@ -66,7 +67,7 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 		c := copied{what: "subscription to " + strings.ReplaceAll(tables, "weir.", ""), url: other.URL(database), kind: home.Dump, half: tables == "outbox"}
 		execute(t, other.URL("postgres"), `CREATE DATABASE `+database)
 		if !strings.Contains(tables, "home") || pgtest.Dump(t, bin, original, other, database, "--schema-only") != "" {
-			if err := pgtest.Migrate(ctx, c.url); err != nil {
+			if err := migrations.Up(ctx, c.url); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -83,7 +84,7 @@ func makeCopies(t *testing.T, original *postgres.Cluster, bin postgres.Binaries,
 		twin := keep(postgres.Start(ctx, postgres.Options{Binaries: bin, NoFsync: true}))
 		c := copied{what: by + " into a twin", url: twin.URL("app"), kind: home.Dump}
 		execute(t, twin.URL("postgres"), `CREATE DATABASE app`)
-		if err := pgtest.Migrate(ctx, c.url); err != nil {
+		if err := migrations.Up(ctx, c.url); err != nil {
 			t.Fatal(err)
 		}
 		execute(t, c.url, `TRUNCATE weir.outbox, weir.deliveries, weir.home`)

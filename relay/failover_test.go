@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // pair is a primary, its standby, and the ways to whichever takes writes.
@@ -31,7 +32,7 @@ func pairOf(t *testing.T, bin postgres.Binaries) pair {
 	t.Helper()
 	ctx := t.Context()
 	p := pair{primary: pgtest.Cluster(t, postgres.Options{Binaries: bin})}
-	if err := pgtest.Migrate(ctx, p.primary.URL("postgres")); err != nil {
+	if err := migrations.Up(ctx, p.primary.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	execute(t, p.primary.URL("postgres"), `SELECT pg_create_physical_replication_slot('standby')`)

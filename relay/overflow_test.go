@@ -25,6 +25,7 @@ import (
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 const (
@@ -376,7 +377,7 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(pgtest.Migrate(t.Context(), original.URL("postgres")))
+	must(migrations.Up(t.Context(), original.URL("postgres")))
 	address, err := proxy.New(fmt.Sprint("127.0.0.1:", original.Port()))
 	must(err)
 	t.Cleanup(address.Close)

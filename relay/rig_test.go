@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -206,7 +207,7 @@ func private(t *testing.T, settings map[string]string) (*postgres.Cluster, *pgxp
 	t.Helper()
 	c := pgtest.Installed(t, settings)
 	url := c.URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	pool, err := pgxpool.New(t.Context(), url)
@@ -215,9 +216,6 @@ func private(t *testing.T, settings map[string]string) (*postgres.Cluster, *pgxp
 	}
 	t.Cleanup(pool.Close)
 	// As in pgtest.Migrated: the relay doesn't read payloads.
-	if _, err := pool.Exec(t.Context(), pgtest.AcceptAnyPayload); err != nil {
-		t.Fatal(err)
-	}
 	return c, pool
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 	"github.com/weir-relay/weir/replication"
 )
 
@@ -15,7 +16,7 @@ func TestStreamAcknowledgesNoCommit(t *testing.T) {
 	pgtest.LongCore(t)
 	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	pool := pgtest.Open(t, url, nil)

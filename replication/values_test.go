@@ -14,7 +14,6 @@ func TestChangeIsTheRow(t *testing.T) {
 	for _, bin := range pgtest.Majors(t, postgres.MinMajor) {
 		t.Run(fmt.Sprint(bin.Major), func(t *testing.T) {
 			r, _ := setUpOn(t, pgtest.Cluster(t, postgres.Options{Binaries: bin}))
-			r.exec(pgtest.AcceptAnyPayload)
 			r.start().streaming()
 			r.insert("stripe", "a", 1)
 			for _, change := range []string{

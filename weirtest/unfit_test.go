@@ -28,7 +28,6 @@ func TestRelayQuarantinesWhatAnInsertLetsIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
 SELECT 't', change::text, 'test', jsonb_build_object('customer', 'cus_1', 'meter', 'tokens', 'value', '1', 'timestamp', now()) || change

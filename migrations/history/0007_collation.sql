@@ -1,31 +1,13 @@
--- +goose NO TRANSACTION
--- Indexes are built CONCURRENTLY, so that producers and relays go on meanwhile; what swaps them is one statement, and
--- short. If one fails, run the migration again: every statement can be repeated.
--- +goose Up
---
--- How text sorts is the C library's or ICU's matter, and changes with them: under an index that was built before, which
--- then doesn't find what it holds. Every text in an index or key is therefore COLLATE "C": by its bytes, for ever.
-
--- Sweeps find their items by this one while the others are built: no text is in it.
 DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_bridge_idx;
 CREATE INDEX CONCURRENTLY deliveries_bridge_idx ON weir.deliveries (id) WHERE open;
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.inbox_key;
 CREATE UNIQUE INDEX CONCURRENTLY inbox_key ON weir.inbox (consumer COLLATE "C", message_id COLLATE "C");
 
--- A column that a view shows can't change. The outbox has the same exporter, and keeps it.
-CREATE OR REPLACE VIEW weir.items AS
-SELECT o.id, d.state, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
-       o.mapping_version, 'weir_' || encode(o.identity, 'hex') AS identifier, o.payload, o.order_key, o.source,
-       o.traceparent, o.inserted_at, d.from_state, d.attempts, d.next_attempt_at, d.first_attempt_at, d.lease_owner,
-       d.lease_expires_at, d.lease_token, d.provider_ref, d.accepted_at, d.confirmed_at, d.last_error,
-       d.quarantine_reason, d.abandoned_at, d.abandoned_by, d.abandon_reason
-  FROM weir.outbox o
-  JOIN weir.deliveries d USING (id);
-
--- +goose StatementBegin
 -- One transaction, in which no row is read: without an index on it, a column changes its collation in the catalog alone.
 -- It waits for those that are writing now, and others wait behind it: so it gives up soon.
 SET LOCAL lock_timeout = '10s';
+
 DO $$
 DECLARE
     guard text := (SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = 'weir.deliveries'::regclass AND tgname = 'transition');
@@ -45,14 +27,15 @@ BEGIN
     ALTER PUBLICATION weir ADD TABLE weir.deliveries (id, exporter, state, from_state, next_attempt_at, lease_expires_at);
 END
 $$;
--- +goose StatementEnd
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_open_idx;
 CREATE INDEX CONCURRENTLY deliveries_open_idx ON weir.deliveries (exporter, id) WHERE open;
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_order_idx;
 CREATE INDEX CONCURRENTLY deliveries_order_idx ON weir.deliveries (exporter, source, order_key, id)
     WHERE open AND (order_key IS NOT NULL OR source IS NOT NULL);
+
 DROP INDEX CONCURRENTLY weir.deliveries_bridge_idx;
--- +goose StatementBegin
 -- What was known of these columns went with the old collation. A table that is known to be empty would be planned for as
 -- such, by sessions that keep their plans.
 DO $$
@@ -62,11 +45,11 @@ BEGIN
     END IF;
 END
 $$;
--- +goose StatementEnd
+COMMIT;
 
--- +goose StatementBegin
 -- Consumers' table may be long too. Its new key is there already, and its checks are made afterwards.
 SET LOCAL lock_timeout = '10s';
+
 DO $$
 BEGIN
     IF (SELECT attcollation = '"C"'::regcollation FROM pg_attribute WHERE attrelid = 'weir.inbox'::regclass AND attname = 'consumer') THEN
@@ -76,58 +59,62 @@ BEGIN
         DROP CONSTRAINT inbox_pkey,
         DROP CONSTRAINT inbox_consumer_check,
         DROP CONSTRAINT inbox_message_id_check,
-        DROP CONSTRAINT inbox_length_check;
+        DROP CONSTRAINT IF EXISTS inbox_length_check;
     ALTER TABLE weir.inbox
         ALTER consumer TYPE text COLLATE "C",
         ALTER message_id TYPE text COLLATE "C";
     ALTER TABLE weir.inbox
         ADD CONSTRAINT inbox_pkey PRIMARY KEY USING INDEX inbox_key,
         ADD CONSTRAINT inbox_consumer_check CHECK (consumer <> '') NOT VALID,
-        ADD CONSTRAINT inbox_message_id_check CHECK (message_id <> '') NOT VALID,
-        ADD CONSTRAINT inbox_length_check CHECK (length(consumer) <= 255 AND length(message_id) <= 1024) NOT VALID;
+        ADD CONSTRAINT inbox_message_id_check CHECK (message_id <> '') NOT VALID;
 END
 $$;
--- +goose StatementEnd
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.inbox_key;
 ALTER TABLE weir.inbox VALIDATE CONSTRAINT inbox_consumer_check;
+COMMIT;
 ALTER TABLE weir.inbox VALIDATE CONSTRAINT inbox_message_id_check;
+COMMIT;
 
--- +goose StatementBegin
 -- The others are short.
 SET LOCAL lock_timeout = '10s';
 ALTER TABLE weir.checkpoints ALTER slot TYPE text COLLATE "C";
 ALTER TABLE weir.reconcilers ALTER exporter TYPE text COLLATE "C";
 ALTER TABLE weir.suspects ALTER exporter TYPE text COLLATE "C";
 ALTER TABLE weir.proofs ALTER preview TYPE text COLLATE "C";
+
 ALTER TABLE weir.polls
     ALTER exporter TYPE text COLLATE "C",
     ALTER meter TYPE text COLLATE "C";
+
 ALTER TABLE weir.drifts
     ALTER exporter TYPE text COLLATE "C",
     ALTER mode TYPE text COLLATE "C",
     ALTER meter TYPE text COLLATE "C",
     ALTER customer TYPE text COLLATE "C",
     ALTER side TYPE text COLLATE "C";
--- +goose StatementEnd
--- +goose StatementBegin
+COMMIT;
+
 -- For these only the reconciler waits.
 SET LOCAL lock_timeout = '10s';
+
 ALTER TABLE weir.buckets
     ALTER exporter TYPE text COLLATE "C",
     ALTER mode TYPE text COLLATE "C",
     ALTER meter TYPE text COLLATE "C",
     ALTER customer TYPE text COLLATE "C";
+
 ALTER TABLE weir.awaiting
     ALTER exporter TYPE text COLLATE "C",
     ALTER mode TYPE text COLLATE "C",
     ALTER meter TYPE text COLLATE "C",
     ALTER customer TYPE text COLLATE "C";
--- +goose StatementEnd
+COMMIT;
 
--- +goose StatementBegin
 -- Rows from before their checks: one with a time that can't be reckoned with would fail every claim that finds it. They are
 -- looked for without a lock. from_state = state tells whoever counts that the item has stayed where it is.
 SET LOCAL lock_timeout = '10s';
+
 DO $$
 DECLARE
     endless bigint[] := ARRAY(
@@ -156,6 +143,3 @@ BEGIN
     END IF;
 END
 $$;
--- +goose StatementEnd
-ALTER TABLE weir.deliveries VALIDATE CONSTRAINT deliveries_times_check;
-ALTER TABLE weir.outbox VALIDATE CONSTRAINT outbox_traceparent_check;

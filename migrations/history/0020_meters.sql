@@ -1,6 +1,5 @@
--- +goose Up
+ALTER TABLE weir.relays ADD COLUMN IF NOT EXISTS meters jsonb NOT NULL DEFAULT '[]';
 
--- What each relay's configuration says about the meters of raw usage. A relay leaves weir.meters as it is while another
--- one needs it so.
-ALTER TABLE weir.relays ADD COLUMN meters jsonb NOT NULL DEFAULT '[]';
-ALTER TABLE weir.relays ADD CONSTRAINT relays_meters_check CHECK (jsonb_typeof(meters) = 'array');
+ALTER TABLE weir.relays
+    DROP CONSTRAINT IF EXISTS relays_meters_check,
+    ADD CONSTRAINT relays_meters_check CHECK (jsonb_typeof(meters) = 'array');

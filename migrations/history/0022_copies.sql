@@ -1,16 +1,10 @@
--- +goose Up
+CREATE OR REPLACE FUNCTION weir.copied(written_at timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$SELECT written_at <> now()$function$;
 
--- Tells a copied row from one that was written here, in a generated column. Postgres computes such a column when it
--- writes the row, and neither a dump nor a subscription brings its value along. pg_upgrade, a standby and a backup do:
--- they keep the bytes of the table.
---
--- It isn't immutable, as a generated column demands: its value changes whenever the row is written, and that's the point.
-CREATE FUNCTION weir.copied(written_at timestamptz) RETURNS boolean
-LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS 'SELECT written_at <> now()';
-REVOKE ALL ON FUNCTION weir.copied FROM PUBLIC;
-
--- Whoever writes these rows needs it.
--- +goose StatementBegin
 DO $$
 DECLARE
     writer text;
@@ -24,66 +18,21 @@ BEGIN
     END LOOP;
 END
 $$;
--- +goose StatementEnd
 
 ALTER TABLE weir.home
-    ALTER tables SET DEFAULT '',                             -- only earlier versions read it
-    ADD written_at timestamptz NOT NULL DEFAULT now(),       -- by a relay or a person
-    ADD copied boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED;
+    ALTER tables SET DEFAULT '',
+    ADD COLUMN IF NOT EXISTS written_at timestamptz NOT NULL DEFAULT now(),
+    ADD COLUMN IF NOT EXISTS copied boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED;
+
 ALTER TABLE weir.cursors
-    ADD written_at timestamptz NOT NULL DEFAULT now(),
-    ADD copied boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED; -- true: its transaction ids mean nothing here
+    ADD COLUMN IF NOT EXISTS written_at timestamptz NOT NULL DEFAULT now(),
+    ADD COLUMN IF NOT EXISTS copied boolean NOT NULL GENERATED ALWAYS AS (weir.copied(written_at)) STORED;
+
+-- weir:after-objects
 
 -- What came from another server before this version counts as copied, also if it was pg_upgrade.
 UPDATE weir.home SET written_at = '-infinity'
  WHERE split_part(history, '/', 1) <> (SELECT system_identifier::text FROM pg_control_system());
+
 UPDATE weir.cursors SET written_at = '-infinity'
  WHERE split_part(history, '/', 1) <> (SELECT system_identifier::text FROM pg_control_system());
-
--- +goose StatementBegin
--- Lets a database go on counting that was filled by a dump or a subscription: the transaction ids of the copied rows
--- mean nothing here. copied_at is between the latest row that came with the copy and the first one that was written
--- here.
---
--- Copied rows that were counted go: their windows came along. Those that weren't get this transaction's id, as if they
--- were written now.
-CREATE OR REPLACE FUNCTION weir.adopt_usage(copied_at timestamptz, OUT counted bigint, OUT uncounted bigint, OUT written_here bigint)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '10s' AS $$
-DECLARE
-    place  text := (SELECT s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' || d.oid
-                      FROM pg_control_system() s, pg_database d WHERE d.datname = current_database());
-    known  weir.cursors;
-    part   text;
-BEGIN
-    LOCK TABLE weir.usage IN ACCESS EXCLUSIVE MODE;
-    SELECT * INTO STRICT known FROM weir.cursors WHERE source = 'usage' FOR UPDATE;
-    IF NOT known.copied AND pg_snapshot_xmax(known.snapshot) <= pg_snapshot_xmax(pg_current_snapshot()) THEN
-        RAISE EXCEPTION 'weir.adopt_usage: the usage was counted here: there is nothing to adopt' USING ERRCODE = 'object_not_in_prerequisite_state';
-    END IF;
-    CREATE TABLE weir.usage_adopted AS
-    SELECT *, inserted_at < copied_at AS copied FROM weir.usage
-     WHERE inserted_at >= copied_at OR NOT pg_visible_in_snapshot(xact, known.snapshot);
-    SELECT count(*) FILTER (WHERE copied), count(*) FILTER (WHERE NOT copied) INTO uncounted, written_here FROM weir.usage_adopted;
-    INSERT INTO weir.usage_partitions (name, lo, hi, newest, emptied_at, rows, value, meters)
-    SELECT 'copied_' || known.cut, '1', '2', copied_at, clock_timestamp(), coalesce(sum(rows), 0), coalesce(sum(value), 0),
-           coalesce(jsonb_object_agg(meter, jsonb_build_object('rows', rows, 'value', value)), '{}')
-      FROM (SELECT meter, count(*) AS rows, sum(value) AS value
-              FROM weir.usage
-             WHERE inserted_at < copied_at AND pg_visible_in_snapshot(xact, known.snapshot)
-             GROUP BY meter) m
- RETURNING rows INTO counted;
-
-    FOR part IN SELECT relid::regclass::text FROM pg_partition_tree('weir.usage') WHERE isleaf AND relid <> 'weir.usage_default'::regclass LOOP
-        EXECUTE 'DROP TABLE ' || part;
-    END LOOP;
-    TRUNCATE weir.usage_default;
-    DELETE FROM weir.usage_partitions WHERE hi IS NOT NULL AND emptied_at IS NULL;
-    UPDATE weir.usage_partitions SET lo = '1', hi = '2', made_xact = DEFAULT WHERE hi IS NOT NULL; -- no transaction has the id 1
-    UPDATE weir.usage_partitions SET rows = 0, value = 0 WHERE hi IS NULL;
-    INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key, inserted_at)
-    SELECT tenant_key, meter, value, at, dimensions, key, inserted_at FROM weir.usage_adopted;
-    DROP TABLE weir.usage_adopted;
-    UPDATE weir.cursors SET cut = cut + 1, snapshot = '3:3:', history = place, written_at = now() WHERE source = 'usage';
-END
-$$;
--- +goose StatementEnd

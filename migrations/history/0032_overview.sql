@@ -1,12 +1,11 @@
--- +goose NO TRANSACTION
--- +goose Up
--- What the overview asks for. The first three are empty while all is well.
 DROP INDEX CONCURRENTLY IF EXISTS weir.attention_uncertain_idx;
 CREATE INDEX CONCURRENTLY attention_uncertain_idx ON weir.attention (id) WHERE state = 'uncertain';
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.operations_horizon_idx;
 CREATE INDEX CONCURRENTLY operations_horizon_idx ON weir.operations (at) WHERE past_horizon;
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.windows_held_idx;
 CREATE INDEX CONCURRENTLY windows_held_idx ON weir.windows (from_at) WHERE held IS NOT NULL;
--- A hash depends on no locale. To change the column's collation would fail if somebody has a view of it.
+
 DROP INDEX CONCURRENTLY IF EXISTS weir.customers_customer_idx;
 CREATE INDEX CONCURRENTLY customers_customer_idx ON weir.customers (hashtext(customer));

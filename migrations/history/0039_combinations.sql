@@ -1,18 +1,12 @@
--- +goose NO TRANSACTION
--- +goose Up
-
--- The combinations of dimensions that were sent to Stripe. It takes a limited number for a customer and meter, over all
--- events, so this outlives the items. A relay adds a combination before it sends its first event.
 CREATE TABLE IF NOT EXISTS weir.combinations (
     mode     text COLLATE "C" NOT NULL,
-    meter    text COLLATE "C" NOT NULL,                      -- Stripe's event_name
-    customer text COLLATE "C" NOT NULL,                      -- Stripe's, so it stands for the account too
-    digests  bytea[] NOT NULL,                               -- of each combination: 8 bytes of the SHA-256 of its jsonb
-
+    meter    text COLLATE "C" NOT NULL,
+    customer text COLLATE "C" NOT NULL,
+    digests  bytea[] NOT NULL,
     CONSTRAINT combinations_pkey PRIMARY KEY (mode, meter, customer)
 );
+COMMIT;
 
--- +goose StatementBegin
 -- Whoever could read items reads it, and whoever could run a relay writes it.
 DO $$
 DECLARE
@@ -28,10 +22,8 @@ BEGIN
     END LOOP;
 END
 $$;
--- +goose StatementEnd
+COMMIT;
 
--- What the latest million items have used. Only a relay knows the meter of an item that names a feature.
--- +goose StatementBegin
 INSERT INTO weir.combinations (mode, meter, customer, digests)
 SELECT mode, meter, customer, (array_agg(digest ORDER BY first))[1:100]
   FROM (SELECT o.mode, o.payload ->> 'meter' AS meter, o.payload ->> 'customer' AS customer, min(o.id) AS first,
@@ -47,13 +39,3 @@ SELECT mode, meter, customer, (array_agg(digest ORDER BY first))[1:100]
          GROUP BY 1, 2, 3, 5) sent
  GROUP BY mode, meter, customer
     ON CONFLICT DO NOTHING;
--- +goose StatementEnd
-
--- An operator replaces the items of windows, and may correct what a window has emitted, but not all of its columns.
--- +goose StatementBegin
-ALTER TABLE weir.outbox
-    DROP CONSTRAINT IF EXISTS outbox_subject_kind_window_is_only_for_relays,
-    ADD CONSTRAINT outbox_subject_kind_window_is_only_for_relays
-    CHECK (subject_kind <> 'window' OR has_any_column_privilege('weir.windows', 'UPDATE')) NOT VALID;
--- +goose StatementEnd
-ALTER TABLE weir.outbox VALIDATE CONSTRAINT outbox_subject_kind_window_is_only_for_relays;

@@ -1,5 +1,3 @@
--- +goose Up
-
 -- weir operations and the console list weir.acts, and rows of weir.operations from before that table belong to none.
 -- Consecutive rows with the same actor, action and reason, less than a minute apart, came from one command: they become
 -- one act.

@@ -1,9 +1,3 @@
--- +goose NO TRANSACTION
--- +goose Up
-
--- The index of identities is to cover the items that are at rest too. Two of those may share a hash, if a snapshot hid
--- the first from the producer of the second. The later one gets another hash.
--- +goose StatementBegin
 DO $$
 DECLARE
     later bigint[] := ARRAY(
@@ -23,17 +17,19 @@ BEGIN
     END IF;
 END
 $$;
--- +goose StatementEnd
 
 DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_hash_idx;
 CREATE UNIQUE INDEX CONCURRENTLY deliveries_hash_idx ON weir.deliveries (identity_hash);
 
--- The items of release 77ac999, which deliveries_identity_idx doesn't know. No producer writes to it.
-DROP INDEX CONCURRENTLY IF EXISTS weir.deliveries_inherited_idx;
-CREATE INDEX CONCURRENTLY deliveries_inherited_idx ON weir.deliveries (id) WHERE identity_hash IS NULL;
-
--- weir.round_usage() sees to the decimals, after this check.
+-- The trigger round limits the decimals. Until that trigger exists, the old check stays beside this one.
 ALTER TABLE weir.usage
-    DROP CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals,
-    ADD CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals CHECK (abs(value) < 1e30) NOT VALID;
-ALTER TABLE weir.usage VALIDATE CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals;
+    DROP CONSTRAINT IF EXISTS usage_value_next,
+    ADD CONSTRAINT usage_value_next CHECK (abs(value) < 1e30) NOT VALID;
+COMMIT;
+
+ALTER TABLE weir.usage VALIDATE CONSTRAINT usage_value_next;
+
+-- weir:after-objects
+
+ALTER TABLE weir.usage DROP CONSTRAINT usage_value_has_up_to_30_digits_and_20_decimals;
+ALTER TABLE weir.usage RENAME CONSTRAINT usage_value_next TO usage_value_has_up_to_30_digits_and_20_decimals;

@@ -1,85 +1,7 @@
--- +goose Up
+-- weir:after-objects
 
--- +goose StatementBegin
--- Begins to count the rows of the view weir.source_NAME that are committed from now on. They are found by the
--- transaction that wrote them, so the view needs the columns of weir.usage, xact among them.
-CREATE OR REPLACE FUNCTION weir.attach_usage(source text)
- RETURNS void
- LANGUAGE plpgsql
- SECURITY DEFINER
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-DECLARE
-    view  regclass := to_regclass('weir.source_' || source);
-    wrong text;
-BEGIN
-    SELECT string_agg(format('%s has to be %s', n.name, n.type), ', ') INTO wrong
-      FROM (VALUES ('tenant_key', 'text'), ('meter', 'text'), ('value', 'numeric'), ('at', 'timestamp with time zone'), ('dimensions', 'jsonb'),
-                   ('key', 'text'), ('xact', 'xid8')) n (name, type)
-     WHERE NOT EXISTS (SELECT FROM pg_attribute a
-                        WHERE a.attrelid = view AND a.attname = n.name AND NOT a.attisdropped AND format_type(a.atttypid, NULL) = n.type);
-    IF wrong IS NOT NULL THEN
-        RAISE EXCEPTION 'weir.source_%: %', source, coalesce(wrong, 'there is no such view') USING ERRCODE = 'invalid_table_definition';
-    ELSIF EXISTS (SELECT FROM weir.windows w WHERE w.source = attach_usage.source)
-       OR EXISTS (SELECT FROM weir.strays s WHERE s.source = attach_usage.source) THEN
-        RAISE EXCEPTION 'weir.source_%: another table that was attached as % has been counted', source, source
-            USING ERRCODE = 'duplicate_object', HINT = 'Attach this one under another name, so that their usage stays apart.';
-    END IF;
-    PERFORM weir.close_view('source_' || source);
-    INSERT INTO weir.cursors (source, history, snapshot, since)
-    SELECT attach_usage.source, s.system_identifier || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '/' || d.oid,
-           pg_current_snapshot(), pg_current_snapshot()
-      FROM pg_control_system() s, pg_database d
-     WHERE d.datname = current_database();
-END
-$function$;
-
--- Revokes what default privileges have granted on a partition: rows are read and written through weir.usage.
-CREATE OR REPLACE FUNCTION weir.close_partition(part text)
- RETURNS void
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-BEGIN
-    EXECUTE format('ALTER TABLE weir.%I REPLICA IDENTITY FULL', part);
-    EXECUTE concat((SELECT (weir.exposure(oid, defaults => true)).fix FROM pg_class
-                     WHERE oid = format('weir.%I', part)::regclass AND relacl IS NOT NULL));
-END
-$function$;
-
--- Revokes what default privileges have granted on a view, and makes it read-only: it has its owner's rights on the
--- application's tables. The view of customers that weir init has made goes along with a source's. A view that the
--- caller doesn't own stays as it is, and weir doctor reports it if it is exposed.
-CREATE OR REPLACE FUNCTION weir.close_view(view text)
- RETURNS void
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-DECLARE
-    id regclass;
-BEGIN
-    FOR id IN SELECT oid FROM pg_class
-               WHERE (relname = view::name AND relnamespace = 'weir'::regnamespace
-                      OR starts_with(view, 'source_')
-                         AND relname = 'weir_customers' AND relnamespace = to_regnamespace('public'))
-                 AND relkind = 'v' AND pg_has_role(relowner, 'USAGE') LOOP
-        EXECUTE concat((weir.exposure(id, defaults => true)).fix);
-        -- Unlike a REVOKE, a trigger outlasts a later GRANT and a restore.
-        IF pg_relation_is_updatable(id, false) > 0 THEN
-            EXECUTE format('CREATE OR REPLACE TRIGGER weir_read_only INSTEAD OF INSERT OR UPDATE OR DELETE ON %s
-                            FOR EACH ROW EXECUTE FUNCTION weir.refuse_write()', id);
-        END IF;
-    END LOOP;
-END
-$function$;
-REVOKE ALL ON ROUTINE weir.close_view(text) FROM PUBLIC;
-
--- Names the roles that can read or write rows through a view that its tables would deny them, and returns the SQL
--- with which the view's owner ends that. Both are NULL if there is no such role. With defaults, it looks instead for
--- what default privileges have granted on a view or partition, harmful or not.
---
--- Roles that may read weir's own tables may read the view too. They keep that right if it came from another role.
-CREATE OR REPLACE FUNCTION weir.exposure(relation regclass, defaults boolean DEFAULT false, OUT roles text, OUT fix text)
+-- This step has its own copy of each function that it calls, as the function was in version 72.
+CREATE FUNCTION weir.exposure_v72(relation regclass, defaults boolean DEFAULT false, OUT roles text, OUT fix text)
  RETURNS record
  LANGUAGE sql
  STABLE
@@ -148,75 +70,30 @@ SELECT string_agg(name, ', ' ORDER BY name),
   FROM (SELECT name, CASE WHEN bool_or(privilege = 'SELECT') THEN 'ALL' ELSE string_agg(DISTINCT privilege, ', ') END
           FROM excess GROUP BY name) revoked (name, privileges)
 $function$;
-REVOKE ALL ON ROUTINE weir.exposure(regclass,boolean) FROM PUBLIC;
 
--- The trigger of weir.close_view.
-CREATE OR REPLACE FUNCTION weir.refuse_write()
- RETURNS trigger
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-BEGIN
-    RAISE insufficient_privilege USING MESSAGE = TG_RELID::regclass || ' is read-only: write to its table';
-END
-$function$;
-REVOKE ALL ON ROUTINE weir.refuse_write() FROM PUBLIC;
-
--- Creates what weir.drop_view has dropped, with the view's owner and readers.
-CREATE OR REPLACE FUNCTION weir.restore_view(view text)
+CREATE FUNCTION weir.close_view_v72(view text)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    statements text := (SELECT saved FROM weir.views v WHERE v.view = restore_view.view);
+    id regclass;
 BEGIN
-    IF statements IS NULL THEN
-        RAISE EXCEPTION 'weir.restore_view: weir.drop_view hasn''t dropped weir.%', view USING ERRCODE = 'undefined_object';
-    END IF;
-    EXECUTE statements;
-    PERFORM weir.close_view(view);
-    UPDATE weir.views v SET saved = NULL WHERE v.view = restore_view.view;
-EXCEPTION WHEN undefined_column OR undefined_table THEN
-    RAISE EXCEPTION 'weir.restore_view: %', SQLERRM USING ERRCODE = SQLSTATE,
-        HINT = 'Rename columns and tables before weir.drop_view or after weir.restore_view: the view follows a new name by itself.';
+    FOR id IN SELECT oid FROM pg_class
+               WHERE (relname = view::name AND relnamespace = 'weir'::regnamespace
+                      OR starts_with(view, 'source_')
+                         AND relname = 'weir_customers' AND relnamespace = to_regnamespace('public'))
+                 AND relkind = 'v' AND pg_has_role(relowner, 'USAGE') LOOP
+        EXECUTE concat((weir.exposure_v72(id, defaults => true)).fix);
+        -- Unlike a REVOKE, a trigger outlasts a later GRANT and a restore.
+        IF pg_relation_is_updatable(id, false) > 0 THEN
+            EXECUTE format('CREATE OR REPLACE TRIGGER weir_read_only INSTEAD OF INSERT OR UPDATE OR DELETE ON %s
+                            FOR EACH ROW EXECUTE FUNCTION weir.refuse_write()', id);
+        END IF;
+    END LOOP;
 END
 $function$;
 
--- Begins a subscription with the rows of the caller's transaction, and of all that haven't ended yet.
-CREATE OR REPLACE FUNCTION weir.subscribe(name text)
- RETURNS void
- LANGUAGE plpgsql
- SET search_path TO 'pg_catalog', 'pg_temp'
-AS $function$
-DECLARE
-    own   xid8 := pg_current_xact_id();
-    ended pg_snapshot := pg_current_snapshot();
-BEGIN
-    IF to_regclass(format('weir.%I', 'subscription_' || name)) IS NULL THEN
-        RAISE EXCEPTION 'weir.subscribe: there is no view weir.subscription_%', name
-            USING ERRCODE = 'undefined_table', HINT = 'Create it first: it says which item each row becomes.';
-    END IF;
-    IF has_function_privilege('weir.refuse_published(regclass, name)', 'EXECUTE') THEN
-        BEGIN -- The tables have their marks already, so a refusal would help no subscriber.
-            PERFORM weir.refuse_published(id, 'weir_' || subscribe.name) FROM weir.tables_behind('subscription_' || subscribe.name, 'weir_' || subscribe.name) WHERE top;
-        EXCEPTION WHEN object_not_in_prerequisite_state THEN
-            RAISE WARNING 'weir.subscribe: %', SQLERRM;
-        END;
-    END IF;
-    IF has_function_privilege('weir.close_view(text)', 'EXECUTE') THEN
-        PERFORM weir.close_view('subscription_' || name);
-    END IF;
-    -- A snapshot doesn't list its own transaction as running.
-    INSERT INTO weir.subscriptions (name, snapshot)
-    SELECT subscribe.name, format('%s:%s:%s', pg_snapshot_xmin(ended), pg_snapshot_xmax(ended), string_agg(id::text, ',' ORDER BY id))::pg_snapshot
-      FROM (SELECT pg_snapshot_xip(ended) UNION SELECT own WHERE own < pg_snapshot_xmax(ended)) running (id);
-END
-$function$;
--- +goose StatementEnd
-
--- Closes what exists already, as far as this role owns it. weir doctor reports the other views.
--- +goose StatementBegin
 DO $$
 DECLARE
     c        pg_class;
@@ -228,10 +105,10 @@ BEGIN
                      OR relnamespace = to_regnamespace('public') AND relkind = 'v' AND relname = 'weir_customers')
                 AND pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE')
               ORDER BY relname <> 'weir_customers' LOOP
-        EXECUTE concat((weir.exposure(c.oid, defaults => true)).fix);
-        EXECUTE concat((weir.exposure(c.oid)).fix);
+        EXECUTE concat((weir.exposure_v72(c.oid, defaults => true)).fix);
+        EXECUTE concat((weir.exposure_v72(c.oid)).fix);
         IF c.relname <> 'weir_customers' THEN
-            PERFORM weir.close_view(c.relname);
+            PERFORM weir.close_view_v72(c.relname);
         ELSIF concat(c.reloptions) !~* 'security_invoker=(t|on|y|1)' AND pg_get_viewdef(c.oid) !~ 'has_table_privilege' THEN
             -- Other roles that still have a grant may read the view's tables anyway, and must not lose its rows.
             SELECT string_agg(DISTINCT CASE grantee WHEN 0 THEN 'true OR '
@@ -287,7 +164,6 @@ BEGIN
                    AND (EXISTS (SELECT FROM pg_class t WHERE relnamespace = 'weir'::regnamespace
                                    AND has_any_column_privilege(r.oid, t.oid, 'SELECT, INSERT'))
                         OR EXISTS (SELECT FROM pg_proc p, aclexplode(proacl) e WHERE pronamespace = 'weir'::regnamespace
-                                      AND proname NOT IN ('close_view', 'exposure', 'refuse_write') -- revoked after this migration
                                       AND pg_has_role(r.oid, e.grantee, 'USAGE'))))));
 
     -- weir doctor can check the views before weir migrate roles has run.
@@ -296,4 +172,5 @@ BEGIN
               WHERE oid = 'weir.view_problem'::regproc AND grantee NOT IN (0, proowner));
 END
 $$;
--- +goose StatementEnd
+
+DROP FUNCTION weir.exposure_v72, weir.close_view_v72;

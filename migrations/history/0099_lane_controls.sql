@@ -1,20 +1,13 @@
--- +goose Up
-
--- What people have told the relays about a lane. It has no row until somebody pauses it, or retries its items.
 CREATE TABLE IF NOT EXISTS weir.lane_controls (
-    exporter     text COLLATE "C" NOT NULL,                                  -- the lane
-    paused_at    timestamptz,                                                -- set: no claim takes an item of the lane
+    exporter     text COLLATE "C" NOT NULL,
+    paused_at    timestamptz,
     paused_by    text,
     pause_reason text,
-    woken_at     timestamptz,                                                -- when somebody last asked relays to try at once
-
+    woken_at     timestamptz,
     CONSTRAINT lane_controls_pkey PRIMARY KEY (exporter),
     CONSTRAINT lane_controls_pause_check CHECK (num_nonnulls(paused_at, paused_by, pause_reason) = ANY (ARRAY[0, 3]))
 );
 
--- Every claim reads the table, so delivery must not wait for weir migrate roles. Whoever may read or change the states
--- of items may do the same with the controls.
--- +goose StatementBegin
 DO $$
 DECLARE
     step text;
@@ -32,4 +25,3 @@ BEGIN
     END LOOP;
 END
 $$;
--- +goose StatementEnd

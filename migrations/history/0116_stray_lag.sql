@@ -1,3 +1,1 @@
--- +goose Up
-
 ALTER TABLE weir.strays ADD COLUMN IF NOT EXISTS lags_since timestamp with time zone;

@@ -1,16 +1,9 @@
--- +goose Up
-
--- Who is signed in to a console, so that all consoles agree. Signing out deletes the row.
 CREATE TABLE IF NOT EXISTS weir.sessions (
-    digest  bytea NOT NULL,                                                  -- SHA-256 of the cookie, which it doesn't reveal
+    digest  bytea NOT NULL,
     ends_at timestamptz NOT NULL,
-
     CONSTRAINT sessions_pkey PRIMARY KEY (digest)
 );
 
--- A webhook's path is often its secret, and weir_reader can read all tables. So a digest takes its place, the same as in
--- the exporter's Place: the lane keeps its destination. An embedded relay's lane may have no type.
--- +goose StatementBegin
 DO $$
 DECLARE
     hook      record;
@@ -73,14 +66,3 @@ BEGIN
      WHERE strpos(text, 'its url is ') > 0;
 END
 $$;
--- +goose StatementEnd
-
--- +goose Down
-
--- The paths are gone, so each webhook's lane learns its destination again.
-UPDATE weir.home h
-   SET written_at = CASE WHEN h.copied THEN '-infinity' ELSE now() END,
-       destinations = regexp_replace(h.destinations::text, '"place": \{"url": "[^"]*/\.\.\.[0-9a-f]{8}"[^}]*\}', '"place": {}', 'g')::jsonb
- WHERE strpos(h.destinations::text, '/...') > 0;
-
-DROP TABLE IF EXISTS weir.sessions;

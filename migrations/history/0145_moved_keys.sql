@@ -1,10 +1,2 @@
--- +goose NO TRANSACTION
--- +goose Up
-
 DROP INDEX CONCURRENTLY IF EXISTS weir.levels_moved_idx;
-
 CREATE INDEX CONCURRENTLY levels_moved_idx ON weir.levels (meter) WHERE NOT expiry;
-
--- +goose Down
-
-DROP INDEX CONCURRENTLY IF EXISTS weir.levels_moved_idx;

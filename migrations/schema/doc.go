@@ -1,13 +1,42 @@
 // Package schema has no Go code: its folder is the source of weir's schema. It has one file for each table (with its
-// constraints and indexes), view, function and trigger. weir runs only the migrations in ../history, which hold a copy
-// of each version of a function. So read and edit these files and ../grants.txt, and generate a migration:
+// constraints and indexes), view, function and trigger. A file has the name of its object, and a trigger's is
+// TABLE.TRIGGER.sql. Left out are weir.migrations, weir.applied_source, the publication, and the partitions of weir.usage
+// that relays create.
 //
-//	go run ./internal/lab/migration NAME
+// # Changing a function, view or trigger
 //
-// That also formats the files, and keeps the comments above an object and beside a column. The command's documentation
-// says which changes need a migration by hand. A test fails while the files and the migrations differ.
+// Edit, add or delete its file. weir migrate up applies what differs from the database, and drops what is gone. An object
+// that has to be dropped and created again keeps its owner and grants. Write a trigger as pg_get_triggerdef prints it, or
+// each upgrade locks its table to replace it.
 //
-// Left out are sequences, weir.migrations and the partitions of weir.usage that relays create.
+// A new object may need a line in ../grants.txt. Then run make schema, which rewrites ../privileges.txt.
+//
+// # Changing a table
+//
+// Edit its file, which is what a new installation runs. Add a numbered step to ../history for the databases that exist,
+// and its way back to ../rollback.sql. Then run make schema, which rewrites ../schema.json. A test compares an upgraded
+// schema with a new one. The same goes for weir.copied, weir.next_id and weir.window_hours, which tables use.
+//
+// A step has up to three parts:
+//
+//	ALTER TABLE weir.levels ADD COLUMN IF NOT EXISTS note text;
+//	COMMIT;
+//	DROP INDEX CONCURRENTLY IF EXISTS weir.levels_note_idx;
+//	CREATE INDEX CONCURRENTLY levels_note_idx ON weir.levels (note);
+//
+//	-- weir:before-objects
+//	LOCK weir.outbox;
+//
+//	-- weir:after-objects
+//	UPDATE weir.levels SET note = remark WHERE remark IS NOT NULL;
+//	ALTER TABLE weir.levels DROP COLUMN remark;
+//
+// The first part runs while producers use the functions and triggers of any earlier release, so it only adds. It must be
+// repeatable, because an interrupted upgrade begins again. A line with COMMIT ends a transaction. An index that is built
+// concurrently, and a DO $batches$ block that commits by itself, run outside any.
+//
+// The other two parts run in the one transaction that replaces the objects, and producers may be waiting. So they must be
+// quick. A step that calls one of weir's functions has its own copy, since the function's source will change.
 //
 // # Functions by subject
 //

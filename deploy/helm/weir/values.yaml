@@ -25,7 +25,7 @@ config:
     format: json
 
 # weir migrate up and weir migrate roles, before each install and upgrade. With several databases, that fails while
-# any is down: repeat the upgrade later. To upgrade from 0.12.0 or older, first set replicas to 0: see README.md.
+# any is down: repeat the upgrade later. To upgrade from an earlier release, first set replicas to 0 (README.md).
 migrate:
   enabled: true
   # A Secret like the one above, whose database-url is that of the schema's owner. Relays never see it.

@@ -98,7 +98,6 @@ func TestDocumentedInsertIsOneItemInEverySession(t *testing.T) {
 	t.Parallel()
 	insert := blocks(t, repository+usageWaysIn, "## An outbox row")[0].text
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	tx, err := db.Pool().Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // 80 was sent, a failover loses that commit, and 120 is sent under the same identifier. No destination here reports the
@@ -26,7 +27,7 @@ func TestFailoverLeavesItemsInDoubt(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	primary := pgtest.Installed(t, nil)
-	if err := pgtest.Migrate(t.Context(), primary.URL("postgres")); err != nil {
+	if err := migrations.Up(t.Context(), primary.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	standby, err := primary.Standby(t.Context(), nil)

@@ -240,7 +240,6 @@ func TestListFeedsEnqueue(t *testing.T) {
 func TestReplace(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
-	db.Vet(t)
 	for _, ref := range []string{"a", "b"} {
 		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 			VALUES ('t', $1, 'test', '1', jsonb_build_object('custmer', 'cus_1', 'meter', 'm', 'value', 1, 'timestamp', now()))`, ref)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	relays "github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // lagging is a server of its own, with relays in processes of their own.
@@ -139,7 +140,7 @@ func TestLagGaugesAgreeWithTheServer(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	url := pgtest.Installed(t, map[string]string{"autovacuum": "off"}).URL("postgres")
-	must(pgtest.Migrate(t.Context(), url))
+	must(migrations.Up(t.Context(), url))
 	pool, err := pgxpool.New(t.Context(), url)
 	must(err)
 	t.Cleanup(pool.Close)

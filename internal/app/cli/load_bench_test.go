@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	weirprocess "github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // BenchmarkFiles loads a file into an empty database, and then copies the resulting rows into another with a bare COPY.
@@ -81,7 +82,7 @@ func BenchmarkFiles(b *testing.B) {
 // quietServer connects to a migrated database on a server of its own, which does nothing unasked.
 func quietServer(b *testing.B) *pgx.Conn {
 	url := pgtest.Cluster(b, postgres.Options{Settings: map[string]string{"autovacuum": "off"}}).URL("postgres")
-	must(pgtest.Migrate(b.Context(), url))
+	must(migrations.Up(b.Context(), url))
 	conn, err := pgx.Connect(b.Context(), url)
 	must(err)
 	b.Cleanup(func() { conn.Close(context.Background()) })

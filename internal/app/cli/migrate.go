@@ -32,8 +32,9 @@ func migrateUpCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "up",
 		Short: "Apply the migrations that the database lacks",
-		Long: `Apply the migrations that the database lacks, and recreate the publication weir if somebody has
-dropped it. Several processes may run this at once: one works, and the others wait.
+		Long: `Install or upgrade weir's schema. If somebody has dropped or changed a function, view or trigger of
+weir's, or the publication weir, restore it. Several processes may run this at once: one works, and
+the others wait.
 
 It then makes the database agree with usage.tables, usage.customers_query and subscriptions, so run
 it after your own migrations. Absent settings change nothing. If it would stop billing a meter,
@@ -43,10 +44,10 @@ applies no setting, shows a preview and exits with 3.
 A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
 weir.usage_so_far knows the configured meters from now on, even before a relay has run.
 
-Producers and relays keep running. If a migration can't get a lock within --lock-timeout, it
-stops waiting so that it doesn't block them. It then retries for up to ten minutes. To upgrade
-from release 0.12.0 or older, stop the relays first: while one runs, no database is changed. If that
-upgrade has steps for this installation, it shows them in a preview, and exits with 3.
+Producers keep running. If a migration can't get a lock within --lock-timeout, it stops waiting so
+that it doesn't block them. It then retries for up to ten minutes. To upgrade from an earlier
+release, stop its relays first: while one runs, no database is changed. If the upgrade has steps for
+this installation, it shows them in a preview, and exits with 3.
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
@@ -63,7 +64,7 @@ others are migrated all the same: run it again.`,
 					o.AllowPublished = allowPublished
 					o.AllowUnreadable = allowUnreadable
 					u, err := upgrade(ctx, db, o)
-					if err != nil || len(u.Lacks)+len(u.Unknown) > 0 {
+					if err != nil || len(u.Lacks) > 0 || u.Newer {
 						return u, err
 					}
 					return u, db.Settings.ExplainQuotes(u.applySettings(ctx, db, answer, lockTimeout))
@@ -121,13 +122,18 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 	if err != nil {
 		return nil, err
 	}
+	u := &Upgrade{Applied: []migrations.Version{}}
+	if before[len(before)-1].Applied {
+		if u.Restored, err = objectsToRestore(ctx, db); err != nil {
+			return nil, err
+		}
+	}
 	if err := migrations.UpWith(ctx, url, o); err != nil {
 		return nil, err
 	}
 	if err := count.Announce(ctx, db, db.Settings.Usage.Meters); err != nil {
 		return nil, err
 	}
-	u := &Upgrade{Applied: []migrations.Version{}}
 	for _, v := range before {
 		if !v.Applied {
 			v.Applied = true
@@ -140,9 +146,29 @@ func upgrade(ctx context.Context, db *admin.Database, o migrations.Options) (*Up
 		return nil, err
 	}
 	u.Unknown = append([]int64{}, difference.Unknown...)
+	u.Newer = difference.Newer()
 	lacks, err := doctor.Lacking(ctx, db)
-	u.Lacks = append([]migrations.Part{}, slices.DeleteFunc(lacks, migrations.Part.Optional)...)
+	u.Lacks = append([]migrations.Part{}, slices.DeleteFunc(lacks, func(p migrations.Part) bool { return !p.OfTable() })...)
+	if len(u.Lacks) > 0 { // the objects wait for their tables
+		u.Restored = nil
+	}
 	return u, err
+}
+
+// objectsToRestore names the functions, views and triggers that Up will apply to a schema of this program's version.
+func objectsToRestore(ctx context.Context, db *admin.Database) (names []string, _ error) {
+	difference, err := migrations.Compare(ctx, db)
+	if difference.OlderObjects {
+		return []string{doctor.OwnObjects}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	lacks, err := doctor.Lacking(ctx, db)
+	for _, p := range lacks {
+		names = append(names, doctor.Brief(p))
+	}
+	return names, err
 }
 
 // applySettings applies usage.tables, usage.customers_query and subscriptions, or previews them if they need a confirmation.
@@ -223,10 +249,12 @@ func (u *Upgrade) noteUnbilled(problems []problem.Case) {
 // Upgrade says what upgrade has done, and what the schema still lacks.
 type Upgrade struct {
 	Applied     []migrations.Version `json:"applied"`
-	Lacks       []migrations.Part    `json:"lacks"`           // somebody has dropped, disabled or replaced them
-	Notes       []string             `json:"notes,omitempty"` // what the operator has to do next
+	Lacks       []migrations.Part    `json:"lacks"`              // parts of tables that somebody has dropped or changed
+	Restored    []string             `json:"restored,omitempty"` // functions, views and triggers that differed from their source
+	Notes       []string             `json:"notes,omitempty"`    // what the operator has to do next
 	Publication bool                 `json:"publication_recreated"`
-	Unknown     []int64              `json:"unknown"` // migrations of a newer weir
+	Unknown     []int64              `json:"unknown"`         // migrations of a newer weir
+	Newer       bool                 `json:"newer,omitempty"` // a newer weir has migrated the schema, so this one has left it alone
 
 	Settings  []string `json:"settings,omitempty"`   // those that were applied
 	ToConfirm []string `json:"to_confirm,omitempty"` // what applying them would end or replace
@@ -246,11 +274,16 @@ func printUpgrade(w kit.Text, u *Upgrade) {
 	switch {
 	case len(u.Unknown) > 0:
 		w.Say("The schema is newer than this program, which doesn't know %s: use the version of weir that applied them.", doctor.Numbered(u.Unknown))
+	case u.Newer:
+		w.Say("The schema is newer than this program: another build has replaced its functions. Use that build.")
 	case len(u.Lacks) > 0:
-		w.Say("All migrations are applied, but somebody has since dropped, disabled or replaced parts of the schema. To restore them, run these one at a time as the schema's owner:")
+		w.Say("All migrations are applied, but somebody has since dropped or changed parts of weir's tables. To restore them, " +
+			"run these one at a time as the schema's owner, and then weir migrate up again:")
 		for _, p := range u.Lacks {
 			fmt.Fprint(w, "\n", strings.TrimRight(p.Statement, ";\n"), ";\n")
 		}
+	case len(u.Restored) > 0:
+		w.Say("Applied from the source: %s. Now run weir migrate roles, since a new function or view has no grants.", strings.Join(u.Restored, ", "))
 	case len(u.Applied) == 0 && !u.Publication:
 		w.Say("The schema is up to date.")
 	}

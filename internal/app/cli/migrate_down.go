@@ -3,10 +3,9 @@ package cli
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -15,68 +14,60 @@ func migrateDownCommand() *kit.Command {
 	var to int64
 	c := &kit.Command{
 		Use:   "down",
-		Short: "Undo migrations, and delete the data in their tables",
-		Long: `Undo the migrations after the version --to, or else the latest one, and delete the data in their
-tables. Release 0.12.0 has version 130, and 0.11.0 has 118. There is no way back to an older one.
+		Short: "Take the schema back to the previous release",
+		Long: fmt.Sprintf(`Take the schema back to version %d, which is that of the previous release. That loses no data, and
+producers keep running. There is no way back to an older release.
 
-It refuses while a relay runs, or an item that has gone to Stripe's stream isn't settled. It first
-unpacks all packed items. If it is interrupted, run it again with the same --to.
+It refuses while a relay runs. If it is interrupted, run it again.
 
-The preview shows the migrations and prints a token. --yes --token undoes exactly those. To remove
-all of weir, use weir migrate remove.`,
+The preview shows the versions and prints a token. --yes --token does exactly that. To remove all
+of weir, use weir migrate remove.`, migrations.Previous),
 		Confirm: action.Unsigned,
 		Run: func(ctx context.Context, a *kit.App) error {
-			if !a.Changed("to") {
-				return downgrade(ctx, a, migrations.Previous)
+			if to != migrations.Previous {
+				return action.Inputf("--to: %w", migrations.ErrIrreversible)
 			}
-			return downgrade(ctx, a, max(to, 0))
+			return downgrade(ctx, a)
 		},
 	}
-	c.Int64Var(&to, "to", 0, "the `version` that the schema has afterwards")
+	c.Int64Var(&to, "to", migrations.Previous, "the `version` that the schema has afterwards; only the previous release's is possible")
 	return c
 }
 
 // Downgrade is the migrations that were undone, or would be.
 type Downgrade struct {
-	migrations.Rollback
-	Token  string `json:"token"`
-	Undone bool   `json:"undone"`
+	Migrations []migrations.Version `json:"migrations"` // the newest first
+	Token      string               `json:"token"`
+	Undone     bool                 `json:"undone"`
 }
 
-func downgrade(ctx context.Context, a *kit.App, to int64) error {
+func downgrade(ctx context.Context, a *kit.App) error {
 	url := a.Settings.Database.URL.Reveal()
-	rollback, err := migrations.PreviewDown(ctx, url, to)
+	all, err := migrations.Status(ctx, url)
 	if err != nil {
 		return err
 	}
-	all := rollback.Migrations
+	undone := slices.DeleteFunc(all, func(v migrations.Version) bool { return !v.Applied || v.Number <= migrations.Previous })
+	slices.Reverse(undone)
 	act := &a.Action
-	act.Show(all, url)
+	act.Show(undone, url)
 	if err := act.Stale(); err != nil {
 		return err
 	}
-	if len(all) == 0 {
-		a.Result(Downgrade{Rollback: rollback, Token: act.Token}).Say("No such migration is applied: there is nothing to undo.")
+	if len(undone) == 0 {
+		a.Result(Downgrade{Migrations: undone, Token: act.Token}).Say("There is nothing to undo: %v.", migrations.ErrIrreversible)
 		return nil
 	}
-	to = all[len(all)-1].Number - 1
-	if err := act.Do(func() error { return migrations.DownTo(ctx, url, to) }); err != nil {
+	if err := act.Do(func() error { return migrations.Down(ctx, url) }); err != nil {
 		return err
 	}
-	w := a.Result(Downgrade{Rollback: rollback, Token: act.Token, Undone: act.Done})
-	what := fmt.Sprintf("%s, from version %d to %d", units.Plural(len(all), "migration"), all[0].Number, to)
+	w := a.Result(Downgrade{Migrations: undone, Token: act.Token, Undone: act.Done})
 	if act.Done {
-		w.Say("Undid %s.", what)
+		w.Say("Undid the upgrade: the schema has version %d. Now run weir migrate up and weir migrate roles with the previous release.",
+			migrations.Previous)
 		return nil
 	}
-	w.Say("Would undo %s, in %v.", what, a.Settings.Database.URL)
-	if rollback.Unpacks > 0 {
-		w.Say("That first unpacks %s. Have 1,000 bytes of disk for each.", units.Plural(rollback.Unpacks, "packed item"))
-	}
-	if len(rollback.Deletes) > 0 {
-		w.Say("That deletes the rows of %s, which the earlier schema lacks. Without them, weir may lose usage or bill it twice.",
-			strings.Join(rollback.Deletes, ", "))
-	}
+	w.Say("Would undo the upgrade from version %d to %d, in %v. No data would be lost.", migrations.Previous, undone[0].Number, a.Settings.Database.URL)
 	a.Offer(w, "Nothing was changed. To do exactly this:")
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // host is a server of its own, since roles belong to a server. Its database app belongs to a role
@@ -223,7 +224,7 @@ func TestPollingBesideSynchronousStandbys(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	server := pgtest.Installed(t, nil)
-	must(pgtest.Migrate(t.Context(), server.URL("postgres")))
+	must(migrations.Up(t.Context(), server.URL("postgres")))
 	standby, err := server.Standby(t.Context(), nil)
 	must(err)
 	t.Cleanup(func() { _ = standby.Stop() })

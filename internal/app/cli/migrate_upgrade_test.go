@@ -8,16 +8,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/migrations"
 )
 
 func TestRelayOfOneDatabaseKeepsAllFromBeingUpgraded(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
-	const release = 118 // the schema of 0.11.0
-	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
-	must(migrations.DownTo(t.Context(), eu.URL(), release))
-	must(migrations.DownTo(t.Context(), us.URL(), release))
+	eu, us := pgtest.AtVersion(t, 118), pgtest.AtVersion(t, 118) // the schema of 0.11.0
 	us.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('pod-1:7', '0.11.0', now(), '{}')`)
 	c := withList(t, "eu", polled(eu), "us", polled(us))
 
@@ -145,8 +141,7 @@ func TestUpgradeNamesOnlyTheStepsThatApply(t *testing.T) {
 
 func TestMigrateUpPreviewsTheSteps(t *testing.T) {
 	t.Parallel()
-	db := pgtest.Migrated(t)
-	must(migrations.DownTo(t.Context(), db.URL(), 130))
+	db := pgtest.AtVersion(t, 130)
 	const lane = `lanes: {stripe: {keep: 36d, stripe: {url: "http://127.0.0.1:1"}}}`
 	old := withSettings(t, db.URL(), lane+"\nusage: {merge_after: 2d}\npolicy: {attempts: 3}")
 	all := []string{"usage.merge_after", "write max_attempts", "keep: 36d", "stop all relays"}

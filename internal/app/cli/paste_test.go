@@ -85,7 +85,6 @@ func TestAdviceCanBePasted(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	db := pgtest.Migrated(t)
-	db.Vet(t)
 	s := newShell(t, append(way(t, db.URL()), "WEIR_REPLICATION_SLOT="+db.Name(), "WEIR_STRIPE_KEY=sk_test_weir", "WEIR_STRIPE_URL=http://127.0.0.1:1")...)
 	payload := func(field, value string) string {
 		return `jsonb_build_object('customer', 'cus_1', 'meter', 'm', 'value', 1, 'timestamp', now()) || jsonb_build_object('` + field + `', ` + value + `)`

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // The manual's steps for pg_upgrade are needed from Postgres 17 on, and lose no item.
@@ -25,7 +26,7 @@ func TestStepsForPgUpgrade(t *testing.T) {
 		}
 	}
 	old := pgtest.Cluster(t, postgres.Options{Binaries: from, NoFsync: true})
-	must(pgtest.Migrate(ctx, old.URL("postgres")))
+	must(migrations.Up(ctx, old.URL("postgres")))
 	c := newCLI(t, "WEIR_DATABASE_URL="+old.URL("postgres"))
 	stripe := withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}}})
 	c.run("slot", "create").wants(exitOK)

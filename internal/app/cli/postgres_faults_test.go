@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // A dead relay's walsender hangs, and keeps the slot and its lock. The relay that stands by can't see that in the server.
@@ -16,7 +17,7 @@ func TestHungWalsenderIsNoticed(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	url := pgtest.Installed(t, nil).URL("postgres")
-	must(pgtest.Migrate(t.Context(), url))
+	must(migrations.Up(t.Context(), url))
 	pool, err := pgxpool.New(t.Context(), url)
 	must(err)
 	t.Cleanup(pool.Close)
@@ -52,7 +53,7 @@ func TestRevokedGrantIsNamed(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	admin := pgtest.Installed(t, nil).URL("postgres")
-	must(pgtest.Migrate(t.Context(), admin))
+	must(migrations.Up(t.Context(), admin))
 	pool, err := pgxpool.New(t.Context(), admin)
 	must(err)
 	t.Cleanup(pool.Close)

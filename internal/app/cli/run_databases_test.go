@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	lab "github.com/weir-relay/weir/internal/trial/process"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // sharedAccount returns a sandbox with the meter tokens, and its URL.
@@ -110,7 +111,7 @@ http: {listen: %q}
 	comesToAnswer(t, "POST", at+"/audit", "", 400, "?database=LABEL")
 	comesToAnswer(t, "POST", at+"/audit?database=eu", "", 200)
 
-	must(pgtest.Migrate(t.Context(), bare.URL()))
+	must(migrations.Up(t.Context(), bare.URL()))
 	enqueueTokens(t, bare, 1)
 	billed(6)
 

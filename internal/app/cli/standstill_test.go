@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // standstill is something that keeps items waiting, or weir from its best, and what each of its outputs says of it. "" is:
@@ -94,7 +95,7 @@ func TestNothingStandsStillInSilence(t *testing.T) {
 		}
 		if tt.harm[0] == "UNACKNOWLEDGED" { // the setting is the server's
 			sites[i].own = pgtest.Installed(t, nil).URL("postgres")
-			if err := pgtest.Migrate(t.Context(), sites[i].own); err != nil {
+			if err := migrations.Up(t.Context(), sites[i].own); err != nil {
 				t.Fatal(err)
 			}
 			sites[i].env = override(sites[i].env, way(t, sites[i].own))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // billed returns what each customer is billed, whatever the meter.
@@ -36,7 +37,7 @@ func TestFailoverAfterItemsWereSent(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	primary := pgtest.Installed(t, nil)
-	if err := pgtest.Migrate(t.Context(), primary.URL("postgres")); err != nil {
+	if err := migrations.Up(t.Context(), primary.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	standby, err := primary.Standby(t.Context(), nil)

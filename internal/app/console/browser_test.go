@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 func TestPagesInABrowser(t *testing.T) {
@@ -183,7 +184,7 @@ func TestSlowPreviewShowsProgress(t *testing.T) {
 func TestPagesSayWhenTheDatabaseIsGone(t *testing.T) {
 	pgtest.Long(t)
 	server := pgtest.Cluster(t, postgres.Options{})
-	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {
+	if err := migrations.Up(t.Context(), server.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	s := siteOn(t, server.URL("postgres"), "", "database.url="+server.URL("postgres"))

@@ -6,13 +6,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 func TestFirstRequestsAfterARestartWork(t *testing.T) {
 	pgtest.Long(t)
 	server := pgtest.Cluster(t, postgres.Options{})
 	url := server.URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	s := siteOn(t, url, "", "database.url="+url)

@@ -16,14 +16,14 @@ import (
 // none for a schema of another version, about which it knows nothing.
 func Lacking(ctx context.Context, db migrations.Queryer) ([]migrations.Part, error) {
 	difference, err := migrations.Compare(ctx, db)
-	if err != nil || len(difference.Missing)+len(difference.Unknown) > 0 {
+	if err != nil || difference.Older() || difference.Newer() {
 		return nil, err
 	}
 	return migrations.Lacks(ctx, db)
 }
 
-// brief returns the name of a part on one line.
-func brief(p migrations.Part) string {
+// Brief returns the name of a part on one line.
+func Brief(p migrations.Part) string {
 	if strings.HasPrefix(p.Name, "function ") {
 		return p.Name[:strings.LastIndex(p.Name, " ")] // without its fingerprint
 	}
@@ -41,8 +41,8 @@ func Missing(ctx context.Context, db migrations.Queryer) (string, error) {
 	if n := len(parts) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
 	}
-	return fmt.Sprintf("somebody has changed weir's schema, which lacks %s%s: producers or relays may fail. weir migrate up prints the statements that restore it",
-		brief(parts[0]), more), nil
+	return fmt.Sprintf("somebody has changed weir's schema, which lacks %s%s: producers or relays may fail. weir migrate up restores it, or prints the statements that do",
+		Brief(parts[0]), more), nil
 }
 
 // whole reports each part that the schema lacks, with the statement that restores it.
@@ -60,11 +60,32 @@ func (d *Doctor) whole(ctx context.Context) {
 		if p.Optional() {
 			l = Warn
 		}
-		if strings.Contains(fix, "\n") {
+		if !p.OfTable() {
+			fix = "run weir migrate up, and then weir migrate roles"
+		} else if strings.Contains(fix, "\n") {
 			fix = "run weir migrate up, which prints the statement that restores it"
 		}
-		d.add(check, l, fix, "somebody has dropped, disabled or replaced this one: %s", brief(p))
+		d.add(check, l, fix, "somebody has dropped, disabled or replaced this one: %s", Brief(p))
 	}
+}
+
+// OwnObjects names what differs between two builds that have the same version of the schema.
+const OwnObjects = "this build's functions, views and triggers"
+
+// missing names what a schema lacks that is older than this program.
+func missing(d migrations.Difference) string {
+	if d.OlderObjects {
+		return OwnObjects
+	}
+	return Numbered(d.Missing)
+}
+
+// unknown names what a schema has that is newer than this program.
+func unknown(d migrations.Difference) string {
+	if d.NewerObjects {
+		return "another build's functions, views and triggers"
+	}
+	return Numbered(d.Unknown)
 }
 
 // Numbered returns a phrase that names migrations by their versions.

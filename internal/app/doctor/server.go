@@ -101,10 +101,10 @@ SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamesp
 	case pgerr.Missing(err):
 		d.add(check, Note, "", "exists; its version is unknown, because this role may not read weir.migrations")
 	case d.failed(check, err):
-	case len(difference.Missing) > 0:
-		d.add(check, Fail, "run weir migrate up", "is older than this program: it lacks %s", Numbered(difference.Missing))
-	case len(difference.Unknown) > 0:
-		d.add(check, Warn, "use the version of weir that applied them", "is newer than this program, which doesn't know %s", Numbered(difference.Unknown))
+	case difference.Older():
+		d.add(check, Fail, "run weir migrate up", "is older than this program: it lacks %s", missing(difference))
+	case difference.Newer():
+		d.add(check, Warn, "use the version of weir that applied them", "is newer than this program, which doesn't know %s", unknown(difference))
 	default:
 		d.ok(check, "is at version %d", migrations.Latest())
 	}

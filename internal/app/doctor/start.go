@@ -55,10 +55,10 @@ func checkVersion(ctx context.Context, db relay.DB, log *slog.Logger) error {
 	switch {
 	case err != nil: // the role need not be able to read weir.migrations, and other errors will show up soon
 		log.Warn("the schema's version is unknown", "error", err)
-	case len(difference.Missing) > 0:
-		return fmt.Errorf("the schema is older than this program and lacks %s: run weir migrate up first", Numbered(difference.Missing))
-	case len(difference.Unknown) > 0:
-		log.Warn("the schema is newer than this program: upgrade it; it keeps running meanwhile", "unknown", Numbered(difference.Unknown))
+	case difference.Older():
+		return fmt.Errorf("the schema is older than this program and lacks %s: run weir migrate up first", missing(difference))
+	case difference.Newer():
+		log.Warn("the schema is newer than this program: upgrade it; it keeps running meanwhile", "unknown", unknown(difference))
 	}
 	return nil
 }

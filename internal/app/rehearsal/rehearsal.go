@@ -105,7 +105,7 @@ func migrate(ctx context.Context, db *admin.Database) error {
 	if err := refuseLive(ctx, db, db.Settings); err != nil {
 		return err
 	}
-	if d, err := migrations.Compare(ctx, db); err == nil && len(d.Missing) == 0 {
+	if d, err := migrations.Compare(ctx, db); err == nil && !d.Older() {
 		return nil
 	}
 	return migrations.UpWith(ctx, db.Settings.Database.URL.Reveal(), migrations.Options{AllowUnreadable: true})

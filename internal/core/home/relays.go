@@ -87,7 +87,7 @@ const (
 // joinSQL lets one relay at a time join or change. So if two start together, the second one finds the first. Unlike with
 // an advisory lock, only roles that may write to this table can keep relays waiting. Without the setting, the
 // schema takes the relay for one of an earlier release, and refuses it.
-const joinSQL = `LOCK TABLE weir.relays IN SHARE UPDATE EXCLUSIVE MODE; SET LOCAL weir.packs = known`
+const joinSQL = `LOCK TABLE weir.relays IN SHARE UPDATE EXCLUSIVE MODE; SET LOCAL weir.schema = 156`
 
 const presentSQL = `
 WITH gone AS (

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // copyCursor writes the cursor as a dump or a subscription does.
@@ -100,7 +101,7 @@ func newPlace(t *testing.T, bin postgres.Binaries) (*postgres.Cluster, place) {
 	t.Helper()
 	server := pgtest.Cluster(t, postgres.Options{Binaries: bin})
 	at(t, server, "postgres").exec(t, `CREATE DATABASE app`)
-	if err := pgtest.Migrate(t.Context(), server.URL("app")); err != nil {
+	if err := migrations.Up(t.Context(), server.URL("app")); err != nil {
 		t.Fatal(err)
 	}
 	here := at(t, server, "app")

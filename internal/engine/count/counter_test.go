@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // asked counts the transactions of a DB.
@@ -33,7 +34,7 @@ func TestCounterAsksNothingInVain(t *testing.T) {
 	pgtest.LongCore(t)
 	// Any other transaction on the server, also one of autovacuum, is a reason to look again.
 	server := pgtest.Installed(t, map[string]string{"autovacuum": "off"})
-	if err := pgtest.Migrate(t.Context(), server.URL("postgres")); err != nil {
+	if err := migrations.Up(t.Context(), server.URL("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	db := at(t, server, "postgres")

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // paced is a server of its own, since any transaction on a shared one may be an old snapshot. The
@@ -30,7 +31,7 @@ type paced struct {
 func newPaced(t *testing.T, relays int) *paced {
 	t.Helper()
 	url := pgtest.Installed(t, map[string]string{"autovacuum": "off"}).URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	db, err := pgxpool.New(t.Context(), url+"&pool_max_conns=1")

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // A restart stops nothing, unless the server has since given out ids that the cursor has passed. Moving the cursor ahead
@@ -16,7 +17,7 @@ func TestIDsCatchUpWhileNoRelayRuns(t *testing.T) {
 	pgtest.LongCore(t)
 	server := pgtest.Installed(t, nil)
 	url := server.URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	exec := func(sql string) {

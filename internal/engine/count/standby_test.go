@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // Neither retention nor new partitions cancel a reader on a standby, until the wait reaches its limit.
@@ -21,7 +22,7 @@ func TestLocksWaitForReadersOnAStandby(t *testing.T) {
 func waitForStandby(t *testing.T, slot string) {
 	server := pgtest.Installed(t, map[string]string{"autovacuum": "off"})
 	url := server.URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	db, err := pgxpool.New(t.Context(), url)

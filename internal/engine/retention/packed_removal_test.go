@@ -1,7 +1,6 @@
 package retention
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -108,16 +107,11 @@ func TestGCRemovesWhatItLists(t *testing.T) {
 	wantText(t, db, `SELECT count(*)::text FROM weir.items`, "0")
 }
 
-// The release before packs gets its items back as they were.
+// A rollback leaves packed items as they are.
 func TestDowngradeKeepsPackedItems(t *testing.T) {
 	db, _ := packedHistory(t)
 	before := text(t, db, allItemsSQL)
-	preview, err := migrations.PreviewDown(t.Context(), db.URL(), 130)
-	if err != nil || preview.Unpacks == 0 || len(preview.Deletes) > 0 {
-		t.Fatalf("the preview: %+v, %v", preview, err)
-	}
-	wantText(t, db, `SELECT count(*)::text FROM weir.packed_items`, fmt.Sprint(preview.Unpacks))
-	if err := migrations.DownTo(t.Context(), db.URL(), 130); err != nil {
+	if err := migrations.Down(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	wantText(t, db, allItemsSQL, before)

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/machine"
+	"github.com/weir-relay/weir/migrations"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -133,7 +134,7 @@ func TestLogWrittenPerRemoval(t *testing.T) {
 	pgtest.Long(t)
 	const n = 20_000
 	url := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{"full_page_writes": "off", "autovacuum": "off"}}).URL("postgres")
-	if err := pgtest.Migrate(t.Context(), url); err != nil {
+	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}
 	pool := pgtest.Open(t, url, nil)

@@ -40,8 +40,7 @@ func Sorted(t testing.TB, locale string) *DB {
 	return create(t, sharedServer(t), "TEMPLATE template0 LOCALE 'C' LOCALE_PROVIDER icu ICU_LOCALE '"+locale+"'")
 }
 
-// Migrated creates a database with weir's schema, and drops it when the test ends. It accepts any payload, so that
-// tests of the machine and the relay need none that Stripe would take; see Vet.
+// Migrated creates a database with weir's schema, and drops it when the test ends.
 func Migrated(t testing.TB) *DB {
 	t.Helper()
 	s := sharedServer(t)
@@ -55,10 +54,11 @@ func Migrated(t testing.TB) *DB {
 	return db
 }
 
-// Vet makes weir.enqueue check payloads for Stripe, as it does in every other database.
-func (db *DB) Vet(t testing.TB) {
+// Copy creates a copy of the database, and drops it when the test ends. Nobody else may be connected to db.
+func (db *DB) Copy(t testing.TB) *DB {
 	t.Helper()
-	db.Exec(t, restoreVet)
+	db.pool.Reset()
+	return create(t, db.server, "TEMPLATE "+identifier(db.name)+" STRATEGY file_copy")
 }
 
 // QuarantineMalformed quarantines the pending items whose payloads Stripe could never take, for tests without a relay.

@@ -14,7 +14,6 @@ import (
 func ExampleDatabase(statements ...string) (url string, drop func()) {
 	t := &Example{}
 	db := Migrated(t)
-	db.Vet(t)
 	for _, statement := range statements {
 		db.Exec(t, statement)
 	}

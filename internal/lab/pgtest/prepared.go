@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // preparedVariable has the postgres.Files of the server that Prepare has made, as JSON.
@@ -44,7 +45,7 @@ func fill(ctx context.Context, c *postgres.Cluster) ([]byte, error) {
 	if err := execute(ctx, c.URL("postgres"), "CREATE DATABASE "+preparedTemplate+" STRATEGY file_copy"); err != nil {
 		return nil, err
 	}
-	if err := migrateTemplate(ctx, c.URL(preparedTemplate)); err != nil {
+	if err := migrations.Up(ctx, c.URL(preparedTemplate)); err != nil {
 		return nil, err
 	}
 	if err := c.ShutDown(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/lab/loopback"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // server is the Postgres server that all tests of a test binary share.
@@ -148,7 +149,7 @@ func (s *server) createTemplate(ctx context.Context) (string, error) {
 		return "", err
 	}
 	s.template = name
-	return name, migrateTemplate(ctx, withDatabase(s.url, name))
+	return name, migrations.Up(ctx, withDatabase(s.url, name))
 }
 
 func (s *server) dropTemplate() error {

@@ -35,13 +35,16 @@ const FirstWithTables = "2a18d5f1"
 // eighth is release 0.8.0, which gave lanes of messages a longer horizon than all others.
 const eighth = "ca3bd28f"
 
-// LastWithoutRoutes is release 0.11.0, the earliest to which one can roll back.
+// LastWithoutRoutes is release 0.11.0, the earliest for which weir doctor lists the steps of an upgrade.
 const LastWithoutRoutes = "8d47a2b0"
+
+// lastWithoutPacks is release 0.12.0.
+const lastWithoutPacks = "8a05a80f"
 
 // commits lists the releases, the oldest first.
 var commits = []string{
 	first, second, third, fourth, FirstWithTables, "9116c703", "fe0b7ab1", eighth, "1ed8bd27", "c83cba24", LastWithoutRoutes,
-	"8a05a80f",
+	lastWithoutPacks, "3c8aeb95",
 }
 
 // Latest returns the commit of the latest release.

@@ -41,7 +41,10 @@ func TestReleases(t *testing.T) {
 			}
 			if i >= slices.Index(commits, LastWithoutRoutes) {
 				t.Run("steps", func(t *testing.T) { needsNoSteps(t, old, now) })
+			}
+			if commit == Latest() {
 				t.Run("rollback", func(t *testing.T) { sendsAfterARollback(t, old, now) })
+				t.Run("previous objects", func(t *testing.T) { checkPreviousObjects(t, old, now) })
 			}
 			t.Run("data", func(t *testing.T) {
 				s := newSite(t, old, commit)

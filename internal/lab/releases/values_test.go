@@ -61,7 +61,7 @@ var intended = []difference{
 		why:      "A wrong result is corrected: a receiver that bills, and forgets identifiers after a day, billed a late repeat again.",
 	},
 	{
-		releases: commits[slices.Index(commits, FirstWithTables):],
+		releases: commits[slices.Index(commits, FirstWithTables) : slices.Index(commits, lastWithoutPacks)+1],
 		setting:  `usage\.merge_after`,
 		was:      "0s",
 		why:      "The setting is gone: relays pack all finished items of lanes that bill.",

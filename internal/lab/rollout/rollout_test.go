@@ -28,7 +28,7 @@ import (
 // TestRollout follows docs/upgrading.md with the real programs. All the while the application enqueues items and writes
 // to a followed table. None of its writes may fail, and Stripe must bill each of them once.
 //
-// The full run also starts from the earliest release to which one can roll back, and from one whose upgrade locks followed tables.
+// The full run also starts from release 0.11.0, and from one whose upgrade locks followed tables.
 func TestRollout(t *testing.T) {
 	if os.Getenv("WEIR_TEST_ITEMS") == "" {
 		t.Skip("needs git's history: run make rollout")
@@ -56,7 +56,7 @@ func TestRollout(t *testing.T) {
 			}
 
 			newRelay := d.replaceStopped(current, released, app)
-			if commit != releases.FirstWithTables {
+			if commit == releases.Latest() {
 				d.must(errors.Join(newRelay.Ended(), newRelay.Stop()))
 				d.rollBack(current, released, schema, app)
 				d.upgradeAfterKill(current, released, app)
@@ -123,7 +123,7 @@ const freeTier = "--set=usage.unbilled.free=no_subscription"
 
 // rollBack takes the steps back to a release and its schema.
 func (d *deployment) rollBack(current, released string, schema int, app *application) {
-	relay := d.startRelay("relay without the stream", current, freeTier, "--set", "lanes.stripe.stripe.stream=false")
+	relay := d.startRelay("relay before the rollback", current, freeTier)
 	d.awaitProgress(app)
 	d.refused(current, "owner", "relays are running: "+d.relayName(), d.confirmedDown(current, schema)...)
 	d.must(errors.Join(relay.Ended(), relay.Stop()))

@@ -45,7 +45,7 @@ CREATE TABLE weir.deliveries (
     streamed          boolean,                                               -- its route to Stripe, which every repeat takes; NULL: none yet
     inherited         boolean,                                               -- true: release 0.1.0 enqueued it
 
-    CONSTRAINT deliveries_pkey PRIMARY KEY (id)
+    CONSTRAINT deliveries_pkey PRIMARY KEY (id) WITH (fillfactor=100) -- it grows at its end, so full pages save splits
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
 
 -- The queue of the items that wait for a person.

@@ -27,7 +27,7 @@ CREATE TABLE weir.outbox (
     due_at              timestamptz,                                         -- since when it had waited in an outbox table or a window; for gauges
     row_created_at      timestamptz,                                         -- of its row in an outbox table whose keys may recur; for weir.recognise_item
 
-    CONSTRAINT outbox_pkey PRIMARY KEY (id, inserted_at)
+    CONSTRAINT outbox_pkey PRIMARY KEY (id, inserted_at) WITH (fillfactor=100) -- it grows at its end, so full pages save splits
 );
 
 CREATE INDEX outbox_customer_idx ON weir.outbox (hashtext( CASE

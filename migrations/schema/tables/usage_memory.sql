@@ -10,3 +10,6 @@ CREATE TABLE weir.usage_memory (
     CONSTRAINT usage_memory_pkey PRIMARY KEY (one),
     CONSTRAINT usage_memory_one_check CHECK (one)
 );
+
+-- Repeats the column since for producers: see weir.note_memory().
+CREATE SEQUENCE weir.usage_memory_since OWNED BY weir.usage_memory.since;

@@ -351,12 +351,7 @@ func TestFlushWaitsForAReplacement(t *testing.T) {
 
 func TestUpgradeAsksAboutWhatWasTakenBack(t *testing.T) {
 	pgtest.Long(t)
-	a := newApp(t, plain+moments)
-	a.follow(events)
-	for upgraded := true; upgraded; {
-		a.must(migrations.Down(t.Context(), a.db.URL()))
-		a.must(a.session.QueryRow(t.Context(), `SELECT to_regclass('weir.deleted_rows') IS NOT NULL`).Scan(&upgraded))
-	}
+	a := followedAt(t, 130, plain+moments)
 	a.perform([]string{
 		thirty("precise") + rows("day", "(50, 7)") + rows("coarse", "(60, 1)"),
 		backUp + `DELETE FROM jobs; INSERT INTO jobs SELECT id + 1000 * (id <= 30)::int, n, account, at FROM backup`,

@@ -159,12 +159,7 @@ func TestBilledRowsFollowTheUsage(t *testing.T) {
 // The migration renews the triggers, and the first upkeep remembers the usage that is still kept.
 func TestUpgradeKnowsBilledRows(t *testing.T) {
 	pgtest.Long(t)
-	a := newApp(t, plain)
-	a.follow(events)
-	for remembers := true; remembers; {
-		a.must(migrations.Down(t.Context(), a.db.URL()))
-		a.must(a.session.QueryRow(t.Context(), `SELECT to_regclass('weir.billed_rows') IS NOT NULL`).Scan(&remembers))
-	}
+	a := followedAt(t, 118, plain)
 	a.exec(`INSERT INTO jobs VALUES (1, 100, 'a', now() - interval '2 hours')`)
 	a.must(migrations.Up(t.Context(), a.db.URL()))
 	a.upkeep()

@@ -172,17 +172,27 @@ func TestRelayFailsNoWriteWithASnapshot(t *testing.T) {
 	}
 }
 
+// followedAt returns an application whose table is followed in an earlier version of the schema.
+func followedAt(t *testing.T, version int64, tables string) *app {
+	t.Parallel()
+	a := appOn(t, pgtest.AtVersion(t, version), tables)
+	a.set(events)
+	a.exec(a.settings.SQL()) // Apply needs today's schema
+	return a
+}
+
 // Release 0.12.0 had no weir.deleted_rows, so the schema's owner had no privilege on it.
 func TestUpgradeLetsTheSchemasOwnerNoteDeletions(t *testing.T) {
 	pgtest.Long(t)
-	const release = 130
-	a := newApp(t, plain)
+	t.Parallel()
+	a := appOn(t, pgtest.AtVersion(t, 130), plain)
 	owner := a.newRole("owner")
-	a.exec(`ALTER SCHEMA weir OWNER TO ` + owner)
-	a.exec(a.refuses(events, "GRANT "))
-	a.follow(events)
+	a.exec(`ALTER SCHEMA weir OWNER TO ` + owner + `; GRANT ALL ON ALL TABLES IN SCHEMA weir TO ` + owner +
+		`; GRANT ALL ON ALL SEQUENCES IN SCHEMA weir TO ` + owner + `; GRANT ALL ON ALL FUNCTIONS IN SCHEMA weir TO ` + owner +
+		`; GRANT ALL ON jobs TO ` + owner)
+	a.set(events)
+	a.exec(a.settings.SQL())
 	a.exec(`INSERT INTO jobs VALUES (1, 5)`)
-	a.must(migrations.DownTo(t.Context(), a.db.URL(), release))
 	a.must(migrations.Up(t.Context(), a.db.URL()))
 	a.exec(`DELETE FROM jobs`)
 	a.is(`SELECT count(*)::text FROM weir.deleted_rows`, "1")

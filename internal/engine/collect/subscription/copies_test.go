@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // A backup goes on by itself. A dump stops until the documented statements have run. Each row is one item in both.
@@ -15,7 +16,7 @@ func TestCopies(t *testing.T) {
 	for _, s := range []*postgres.Cluster{server, other} {
 		at(t, s.URL("postgres")).exec(`CREATE DATABASE app`)
 	}
-	if err := pgtest.Migrate(t.Context(), server.URL("app")); err != nil {
+	if err := migrations.Up(t.Context(), server.URL("app")); err != nil {
 		t.Fatal(err)
 	}
 	const busy = `DO $$ BEGIN FOR i IN 1..3000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$`

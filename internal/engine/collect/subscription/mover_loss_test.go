@@ -43,17 +43,9 @@ func TestRowThatMeetsNoWhere(t *testing.T) {
 // The upgrade renews the functions of an entry that exists.
 func TestUpgradeHoldsRowsThatMeetNoWhere(t *testing.T) {
 	pgtest.Long(t)
-	url := pgtest.Migrated(t).URL()
+	url := pgtest.AtVersion(t, 118).URL()
 	w := withOutbox(t, url).plain()
 	w.configure(plainSettings, `, "where": "kind = 'payed'"`)
-	for upgraded := true; upgraded; {
-		if err := migrations.Down(t.Context(), url); err != nil {
-			t.Fatal(err)
-		}
-		if err := w.app.QueryRow(t.Context(), `SELECT to_regclass('weir.billed_rows') IS NOT NULL`).Scan(&upgraded); err != nil {
-			t.Fatal(err)
-		}
-	}
 	if err := migrations.Up(t.Context(), url); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
+	"github.com/weir-relay/weir/migrations"
 )
 
 type numeric = pgtype.Numeric
@@ -47,7 +48,7 @@ func newCluster(t *testing.T) *postgres.Cluster {
 func stageOn(t *testing.T, cluster *postgres.Cluster, database string) *stage {
 	t.Helper()
 	s := &stage{cluster: cluster, url: cluster.URL(database), now: time.Now().Truncate(time.Second)}
-	if err := pgtest.Migrate(t.Context(), s.url); err != nil {
+	if err := migrations.Up(t.Context(), s.url); err != nil {
 		t.Fatal(err)
 	}
 	var err error

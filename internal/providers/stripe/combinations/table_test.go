@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -71,8 +70,7 @@ func TestEarlierItemsCount(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	up, _, _ := strings.Cut(string(migration), "-- +goose Down")
-	db.Exec(t, `DROP TABLE weir.combinations;`+up)
+	db.Exec(t, `DROP TABLE weir.combinations;`+string(migration))
 	if reserve(t, db, "new", 1) || !reserve(t, db, "old", 1) {
 		t.Error("the only place isn't that of the earlier item")
 	}
