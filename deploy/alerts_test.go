@@ -56,11 +56,25 @@ func TestAlertsNameMetrics(t *testing.T) {
 
 // In a maximum, minimum or sum over all databases, one's health could hide another's failure.
 func TestAlertsKeepDatabasesApart(t *testing.T) {
-	aggregation := regexp.MustCompile(`\b(?:max|min|sum|count)(?: by \(\w+|\()`)
+	aboutRelays := []string{"WeirDown", "WeirDatabaseUnserved", "WeirRelayDown"}
+	aggregation := regexp.MustCompile(`\b(?:max|min|sum|count)(?: by \([\w, ]*|\()`)
 	for name, r := range rules(t) {
 		for _, found := range aggregation.FindAllString(r.Expr, -1) {
-			if !strings.HasSuffix(found, "(database") && name != "WeirDatabaseUnserved" && name != "WeirRelayDown" {
-				t.Errorf("%s: want by (database, …) in %s", name, r.Expr)
+			if !strings.Contains(found, "database") && !slices.Contains(aboutRelays, name) {
+				t.Errorf("%s: want by (…, database, …) in %s", name, r.Expr)
+			}
+		}
+	}
+}
+
+// Otherwise staging could hide production's failure, or keep its page quiet.
+func TestRulesKeepInstallationsApart(t *testing.T) {
+	grouping := regexp.MustCompile(`\b(?:by|on|without|ignoring) ?\([^)]*|\b(?:max|min|sum|avg|count|group|topk) ?\(`)
+	for _, r := range allRules(t) {
+		expr := strings.Replace(r.Expr, "or on () absent(", "", 1) // no installation is known then
+		for _, found := range grouping.FindAllString(expr, -1) {
+			if !strings.HasPrefix(found, "by (job, namespace") && !strings.HasPrefix(found, "on (job, namespace") {
+				t.Errorf("%s%s: %s…) must begin with job and namespace", r.Alert, r.Record, found)
 			}
 		}
 	}

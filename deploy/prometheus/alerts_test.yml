@@ -322,3 +322,63 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirRelayDown",alertstate="firing"})', eval_time: 5m, exp_samples: [{value: 1}]}
       - {expr: 'count(max_over_time(ALERTS{alertstate="firing"}[1d]))', eval_time: 30m, exp_samples: [{value: 1}]}
+
+  # One Prometheus watches two installations.
+  - name: staging doesn't hide that production's relays are gone with their targets
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{job="weir",namespace="production",instance="a"}', values: 1x4 stale _x24 1}
+      - {series: 'weir_streaming{job="weir",namespace="staging",instance="b"}', values: 1x35}
+    alert_rule_test:
+      - {alertname: WeirDown, eval_time: 6m}
+      - {alertname: WeirDown, eval_time: 30m}
+    promql_expr_test:
+      - &production-is-down
+        expr: count by (alertname, job, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="WeirDown",job="weir",namespace="production"}', value: 1}]
+      - {<<: *production-is-down, eval_time: 29m}
+
+  - name: relays that Prometheus still tries to scrape are missed for longer than a day, and removed ones aren't
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{job="weir",instance="a"}', values: 1 stale}
+      - {series: 'up{job="weir",instance="a"}', values: 1 0x1450}
+      - {series: 'weir_streaming{job="weir-removed",instance="b"}', values: 1 stale}
+      - {series: 'weir_streaming{job="weir-staging",instance="c"}', values: 1x1450}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS)
+        eval_time: 1450m
+        exp_samples: [{labels: '{alertname="WeirDown",job="weir"}', value: 1}]
+
+  - name: staging doesn't hide that production can't reach Postgres, nor lend its reason
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{job="weir",instance="a"}', values: 0x10}
+      - {series: 'weir_database_reachable{job="weir",instance="a"}', values: 0x10}
+      - {series: 'weir_streaming{job="weir-staging",instance="b"}', values: 1x10}
+      - {series: 'weir_database_reachable{job="weir-staging",instance="b"}', values: 1x10}
+      - {series: 'weir_database_refusal{job="weir-staging",instance="c",cause="login"}', values: 1x10}
+    alert_rule_test:
+      - {alertname: WeirRelayDown, eval_time: 10m}
+      - alertname: WeirDatabaseDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, job: weir}
+            exp_annotations:
+              summary: weir can't connect to Postgres, so nothing is sent
+              runbook_url: https://github.com/weir-relay/weir/blob/main/docs/runbook.md#weirdatabasedown
+              description: "`weir doctor` says why, or else the relays' log. They continue by themselves after the fix."
+
+  - name: an outage of staging keeps no page of production quiet
+    interval: 1m
+    input_series:
+      - {series: 'weir_streaming{job="weir"}', values: 1x20}
+      - {series: 'weir_problems{job="weir",exporter="stripe",code="delayed.behind",severity="page"}', values: _x10 1x10}
+      - {series: 'weir_streaming{job="weir-staging"}', values: 1 stale}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="WeirPage",job="weir"}', value: 1}
+          - {labels: '{alertname="WeirDown",job="weir-staging"}', value: 1}

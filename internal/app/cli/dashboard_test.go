@@ -53,16 +53,17 @@ func dashboardHasData(t *testing.T, relay string) {
 			queries = append(queries, folded.Targets...)
 		}
 	}
+	lacking := strings.NewReplacer("{{database}}", "", "{{namespace}}", "") // this relay has no list, and no Kubernetes
 	values := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
 	for _, v := range dashboard.Templating.List {
 		if v.Type == "query" {
-			queries = append(queries, query{values.ReplaceAllString(v.Query, "$1"), strings.TrimSuffix(values.ReplaceAllString(v.Query, "{{$2}}"), "{{database}}")}) // this relay has no list
+			queries = append(queries, query{values.ReplaceAllString(v.Query, "$1"), lacking.Replace(values.ReplaceAllString(v.Query, "{{$2}}"))})
 		}
 	}
 	if len(queries) < 30 {
 		t.Fatalf("found %d queries only", len(queries))
 	}
-	variables := strings.NewReplacer("$job", "weir", "$database", ".*", "$lane", "stripe", "$__rate_interval", "10m")
+	variables := strings.NewReplacer("$job", "weir", "$namespace", ".*", "$database", ".*", "$lane", "stripe", "$__rate_interval", "10m")
 	for _, q := range queries {
 		pgtest.Eventually(t, composePatience, func() error { return plots(address, variables.Replace(q.Expr), q.LegendFormat) })
 	}

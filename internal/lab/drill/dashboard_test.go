@@ -121,7 +121,7 @@ func (d *deployment) screenShows(day string, patterns ...string) {
 	})
 }
 
-var defaultVariables = strings.NewReplacer("$job", "weir", "$database", ".*", "$lane", ".+")
+var defaultVariables = strings.NewReplacer("$job", "weir", "$namespace", ".*", "$database", ".*", "$lane", ".+")
 
 // readPanel returns the names and present values of a panel's series, in the words that the panel gives them.
 func (d *deployment) readPanel(p panel) string {
