@@ -35,7 +35,6 @@ SELECT quote_ident(rolname),
   FROM roles r
  WHERE reads_yours
    AND reads_weir IS NOT TRUE
-   AND (writes AND pg_has_role(r.oid, to_regrole('weir_producer'), 'USAGE')) IS NOT TRUE -- the application's own role
    -- Anybody can dump an empty database, or one whose tables are public.
    AND (granted OR EXISTS (SELECT FROM coming WHERE privilege_type = 'SELECT' AND pg_has_role(r.oid, grantee, 'USAGE')))
  ORDER BY rolname
