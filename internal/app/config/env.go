@@ -8,11 +8,12 @@ import (
 )
 
 // environment returns the WEIR_ variables that are set. An empty one counts as unset, because container tools pass missing
-// variables as empty ones.
+// variables as empty ones. Values are trimmed like secret files: Kubernetes keeps the newline that ends a Secret's file.
 func environment(env []string) map[string]string {
 	out := map[string]string{}
 	for _, pair := range env {
 		name, value, _ := strings.Cut(pair, "=")
+		value = strings.TrimSpace(value)
 		if strings.HasPrefix(name, prefix) && !ignored(name) && value != "" {
 			out[name] = value
 		}

@@ -225,8 +225,10 @@ func (o *overlay) assign(s *leaf, text string) {
 	}
 	switch s.value.Interface().(type) {
 	case Secret:
+		text = strings.TrimSpace(text) // a block of YAML ends with a newline
 		o.secrets.Add(text)
 	case DSN:
+		text = strings.TrimSpace(text)
 		o.secrets.Add(DSN(text).secrets()...)
 	}
 	if s.hasSecretPath() {
