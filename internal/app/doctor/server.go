@@ -56,7 +56,7 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
 // The oldest version of Postgres that weir supports, and the newest with which it is tested.
 const (
 	oldestServer = 15
-	newestServer = 19
+	newestServer = 18
 )
 
 // clock compares the server's clock with this machine's. The server read its clock between before and after.
