@@ -18,7 +18,8 @@ func migrateRemoveCommand() *kit.Command {
 		Short: "Remove weir and all its data from the database",
 		Long: `Remove weir and all its data from the database: the schema, the slot, the publication, the columns
 and triggers on followed, attached and subscribed tables, and the roles named weir_… that nothing
-else uses. It also removes what DROP SCHEMA has left behind.
+else uses. It also removes what DROP SCHEMA has left behind. For a role that you may not drop, it
+prints the statement for an administrator.
 
 Stop the producers, let a relay send what is left, and stop the relays. The command refuses while
 usage is unsent, a relay streams, or an object of yours depends on weir. Run it as the owner of the

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/engine/removal"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/migrations"
@@ -217,6 +219,27 @@ CREATE FUNCTION bill() RETURNS void LANGUAGE sql AS $$ INSERT INTO weir.usage (t
 	if got := h.text(roles); got != "weir_producer weir_reader weir_stream" {
 		t.Errorf("the roles %s are left", got)
 	}
+}
+
+// The owner of Going live may drop no role. The preview promises only what the removal then does.
+func TestRemovalLeavesRolesToTheAdministrator(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	h := newHost(t)
+	h.exec(h.admin, `ALTER ROLE shop NOCREATEROLE`)
+	var preview, done removal.Plan
+	h.run("migrate", "remove", "--json").wants(exitOK).json(&preview)
+	h.run("migrate", "remove", "--json", "--yes", "--token", preview.Token).wants(exitOK).json(&done)
+	if !slices.Equal(preview.Drops, done.Drops) || len(done.Keeps) != 6 {
+		t.Fatalf("the preview has %+v, and the result %+v", preview, done)
+	}
+	for _, role := range done.Keeps {
+		if !strings.Contains(role.Why, role.Statement) {
+			t.Errorf("no statement is shown for %+v", role)
+		}
+		h.exec(h.admin, role.Statement)
+	}
+	h.leftNothing()
 }
 
 // With a setting that matches its stream, a relay sends by polling, and weir says why.

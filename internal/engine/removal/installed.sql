@@ -41,7 +41,7 @@ WITH here AS (
        AND (d.classid <> 'pg_trigger'::regclass OR d.objid NOT IN (SELECT oid FROM triggers))
        AND (p.oid IS NULL OR p.prpubid NOT IN (SELECT oid FROM publications WHERE pubname = 'weir' OR NOT shared))
 ), named AS (
-    SELECT r.oid, r.rolname
+    SELECT r.oid, r.rolname, r.rolsuper
       FROM pg_roles r
      WHERE r.rolname IN ('weir_producer', 'weir_relay', 'weir_operator', 'weir_reader', 'weir_consumer', 'weir_stream')
         OR starts_with(r.rolname, 'weir_')
@@ -80,7 +80,7 @@ SELECT 'slot', slot_name, format('SELECT pg_drop_replication_slot(%L)', slot_nam
  WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
    AND (slot_name = ANY ($2::text || $3::text[]) OR slot_name LIKE '%weir%' AND NOT active)
  UNION ALL
-SELECT 'role', rolname, concat(CASE WHEN granted THEN format('DROP OWNED BY %I; ', rolname) END, format('DROP ROLE %I', rolname)),
+SELECT 'role', rolname, statement,
        CASE WHEN used THEN 'another database uses it'
             WHEN rolname = 'weir_stream' -- it has no privilege by which to tell
                  AND (EXISTS (SELECT FROM roles WHERE used)
@@ -90,8 +90,16 @@ SELECT 'role', rolname, concat(CASE WHEN granted THEN format('DROP OWNED BY %I; 
             WHEN granted AND EXISTS (SELECT FROM pg_auth_members m JOIN pg_roles l ON l.oid = m.member WHERE m.roleid = r.oid AND l.rolname <> current_user)
             THEN 'its members get other privileges through it'
             WHEN rolname IN (current_user, session_user) THEN 'this command runs as it'
+            WHEN NOT droppable THEN format('%I may not drop it, so have an administrator run %s afterwards', current_user, statement)
             ELSE '' END
-  FROM roles r
+  FROM roles r, LATERAL (
+       SELECT concat(CASE WHEN granted THEN format('DROP OWNED BY %I; ', r.rolname) END, format('DROP ROLE %I', r.rolname)),
+              me.rolsuper
+              OR me.rolcreaterole AND NOT r.rolsuper
+                 AND (current_setting('server_version_num')::int < 160000 OR pg_has_role(r.oid, 'MEMBER WITH ADMIN OPTION'))
+                 AND (NOT granted OR pg_has_role(r.oid, 'USAGE')) -- for DROP OWNED
+         FROM pg_roles me
+        WHERE me.rolname = current_user) d (statement, droppable)
  UNION ALL
 SELECT 'caller', p.oid::regprocedure::text, '', '' -- Postgres doesn't know what a function's text depends on
   FROM pg_proc p
