@@ -207,7 +207,7 @@ func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 	defer cancel()
 	// The exported snapshot is an open transaction, which a frozen relay must not keep. A count that takes longer has
 	// imported the snapshot by then, and doesn't need this connection.
-	conn, err := connect.Direct(ctx, url, connect.LimitWait(map[string]string{}, connect.LongWait), func(c *pgx.ConnConfig) {
+	conn, err := connect.DirectAsLogin(ctx, url, connect.LimitWait(map[string]string{}, connect.LongWait), func(c *pgx.ConnConfig) {
 		c.RuntimeParams["replication"] = "database"
 		// A server that waits for transactions doesn't notice that its client has gone, so the command is cancelled.
 		c.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {

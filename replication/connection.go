@@ -32,7 +32,7 @@ type connection struct {
 func open(ctx context.Context, config Config) (*connection, error) {
 	settings := map[string]string{"wal_sender_timeout": strconv.FormatInt(config.WalSenderTimeout.Milliseconds(), 10) + "ms"}
 	settings["idle_in_transaction_session_timeout"] = strconv.FormatInt(2*exportFor.Milliseconds(), 10)
-	pg, err := connect.Direct(ctx, config.URL, settings, func(c *pgx.ConnConfig) {
+	pg, err := connect.DirectAsLogin(ctx, config.URL, settings, func(c *pgx.ConnConfig) {
 		c.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 		c.RuntimeParams["replication"] = "database"
 		c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "weir/"+config.Slot)

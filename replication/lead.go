@@ -30,7 +30,7 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 	for {
 		if standby == nil {
 			var err error
-			if standby, err = connect.Direct(ctx, s.config.URL, nil, nil); err != nil {
+			if standby, err = connect.DirectAsLogin(ctx, s.config.URL, nil, nil); err != nil {
 				return nil, SlotInfo{}, s.config.unreachable(err)
 			}
 			s.connected = true

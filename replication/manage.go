@@ -99,7 +99,7 @@ func Probe(ctx context.Context, config Config) (source Source, user, database st
 	if source, err = c.identify(ctx); err != nil {
 		return Source{}, "", "", classify(err)
 	}
-	standby, err := connect.Direct(ctx, config.URL, nil, nil) // a connection limit of the role counts only this kind
+	standby, err := connect.DirectAsLogin(ctx, config.URL, nil, nil) // a connection limit of the role counts only this kind
 	if err != nil {
 		return Source{}, "", "", classify(config.unreachable(fmt.Errorf("the ordinary connection of a standby: %w", err)))
 	}

@@ -107,7 +107,7 @@ func (s *Stream) stayAway(ctx context.Context, why *standbyError) {
 	if wait.For(ctx, s.config.BackoffMin) != nil {
 		return
 	}
-	conn, err := connect.Direct(ctx, s.config.URL, nil, nil)
+	conn, err := connect.DirectAsLogin(ctx, s.config.URL, nil, nil)
 	if err != nil {
 		return // the next session reports it
 	}

@@ -29,10 +29,15 @@
 // tied to the pool. The same happens to the connections to a server that is found fenced. weir closes only its own end of
 // them, so that needs no privilege, and no answer from a server that hangs.
 //
+// # The role
+//
+// weir works as the role that the connection string names with role=, or else as that of ALTER ROLE … SET role, or else
+// as the login. So logins that expire can install a schema that a lasting role owns. weir stays with the login if only
+// that may use the schema weir, and for replication.
+//
 // # Settings and poolers
 //
-// A trigger of yours on weir's tables must set its own search_path. weir works as the role that logs in, unless the
-// connection string has role=.
+// A trigger of yours on weir's tables must set its own search_path.
 //
 //   - If the server refuses a pooler, the pooler may not pass the reason on: its log has it.
 //   - Through a pooler, Postgres plans each claim again, so a claim takes two to three times as long. With

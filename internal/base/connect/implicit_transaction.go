@@ -36,11 +36,11 @@ func (s *server) checkDefaults(ctx context.Context, pg *pgconn.PgConn) error {
 	if s.needsBegin.Load() {
 		return nil
 	}
-	results, err := pg.Exec(ctx, defaultsSQL).ReadAll()
+	results, err := pg.Exec(ctx, defaultsSQL+", "+s.roleSQL()).ReadAll()
 	if err != nil && !hurried(ctx, err) && pgerr.State(err) != "25P04" { // transaction_timeout
 		return err
 	}
-	if err != nil || !s.areUsual(results[0].Rows[0]) {
+	if err != nil || !areUsual(results[0].Rows[0]) {
 		s.needsBegin.Store(true)
 	}
 	if pg.IsClosed() {
@@ -49,13 +49,14 @@ func (s *server) checkDefaults(ctx context.Context, pg *pgconn.PgConn) error {
 	return nil
 }
 
-// areUsual judges the row of defaultsSQL. A timeout of whole seconds leaves enough time to make the settings.
-func (s *server) areUsual(defaults [][]byte) bool {
+// areUsual judges the row of defaultsSQL and roleSQL. A timeout of whole seconds leaves enough time to make the settings.
+func areUsual(defaults [][]byte) bool {
 	isolation := string(defaults[0])
 	readOnly := string(defaults[1])
 	role := string(defaults[2])
 	timeouts := string(defaults[3])
-	return isolation == "read committed" && readOnly == "off" && role == s.more["role"] && !strings.Contains(timeouts, "ms")
+	weirsRole := string(defaults[4])
+	return isolation == "read committed" && readOnly == "off" && role == weirsRole && !strings.Contains(timeouts, "ms")
 }
 
 type withoutSettingsKey struct{}

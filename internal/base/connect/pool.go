@@ -242,13 +242,16 @@ func Direct(ctx context.Context, url string, more map[string]string, change func
 	if err != nil {
 		return nil, err
 	}
-	s := newServer(url, config.ConnConfig, more)
+	return newServer(url, config.ConnConfig, more).connectDirectly(ctx, config.ConnConfig, change)
+}
+
+func (s *server) connectDirectly(ctx context.Context, config *pgx.ConnConfig, change func(*pgx.ConnConfig)) (*pgx.Conn, error) {
 	s.direct = true
 	if tied, ok := ctx.Value(tieKey{}).(*links); ok {
 		s.links = tied
 	}
 	connect := func() (*pgx.Conn, error) {
-		attempt := config.ConnConfig.Copy()
+		attempt := config.Copy()
 		l := s.newLink(attempt) // first, so that change can wrap its sockets
 		if change != nil {
 			change(attempt)

@@ -39,6 +39,8 @@ type server struct {
 	// files is what the password file and the certificates had when they could last be read; nil before the first connection.
 	files atomic.Pointer[files]
 
+	hasRole bool // the settings or the startup packet choose the role
+
 	overridesFence bool        // the connection string says that weir may write to a fenced server
 	readOnlyRole   atomic.Bool // the latest connection has found that the role itself is read-only by default
 
@@ -81,11 +83,7 @@ func newServer(url string, config *pgx.ConnConfig, more map[string]string) *serv
 			s.more[name] = value
 		}
 	}
-	// ALTER ROLE … SET role would switch to another role. weir works as the role that connects, unless the connection
-	// string says otherwise.
-	if _, chosen := s.more["role"]; !chosen && !strings.Contains(config.RuntimeParams["options"], "role") {
-		s.more["role"] = "none"
-	}
+	s.hasRole = namesRole(s.more, config)
 	config.RuntimeParams["client_encoding"] = "UTF8"
 	config.OnPgError = s.onError
 	return s
@@ -120,7 +118,8 @@ func (s *server) greet(ctx context.Context, pg *pgconn.PgConn, token startupToke
 	defer crash.End()
 	other := token.foreignSessionSQL(pg)
 	version := major(pg.ParameterStatus("server_version"))
-	columns := []string{serverSQL, readOnlySourceSQL, other, settings(token.restoreName(s.more), version, other), mayMarkSQL}
+	all := s.withRole(settings(token.restoreName(s.more), version, other), other)
+	columns := []string{serverSQL, readOnlySourceSQL, other, all, mayMarkSQL}
 	results, err := insist(ctx, pg, "SELECT "+strings.Join(columns, ", ")+"; COMMIT")
 	if unknown := pgerr.State(err) == "42704" || pgerr.State(err) == "42602"; unknown && passwordKeyword.MatchString(s.url) {
 		return false, errUnknownKeyword

@@ -102,7 +102,8 @@ func (s *server) opening(conn *pgx.Conn, o pgx.TxOptions) []string {
 // The first two columns are the server, and that value.
 func (s *server) settingsSQL(conn *pgx.Conn, readOnly string) string {
 	version := major(conn.PgConn().ParameterStatus("server_version"))
-	columns := []string{serverSQL, "pg_catalog.set_config('transaction_read_only', " + readOnly + ", true)", settings(s.more, version, "true")}
+	all := s.withRole(settings(s.more, version, "true"), "true")
+	columns := []string{serverSQL, "pg_catalog.set_config('transaction_read_only', " + readOnly + ", true)", all}
 	if s.life.marks.Load() {
 		columns = append(columns, markSQL)
 	}
