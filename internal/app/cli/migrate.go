@@ -63,7 +63,7 @@ others are migrated all the same: run it again.`,
 					o := migrating(a, db.Settings.Label(), lockTimeout)
 					o.AllowPublished = allowPublished
 					o.AllowUnreadable = allowUnreadable
-					u, err := upgrade(ctx, db, o)
+					u, err := upgradeAsOwner(ctx, db, o)
 					if err != nil || len(u.Lacks) > 0 || u.Newer {
 						return u, err
 					}
