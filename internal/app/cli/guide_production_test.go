@@ -240,6 +240,7 @@ func goLive(t *testing.T, way wayIn) *deployment {
 	d.follow(goingLive(t, "## To rehearse on one machine")[1])
 
 	d.sql("app", event)
+	d.sql("app", `SELECT weir.receive('billing', 'first message', sha256('{}'))`)
 	d.becomeOperator()
 	d.follow(firstEvent[1:]...)
 	if way != byOwnItems {
