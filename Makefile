@@ -35,8 +35,10 @@ TESTFLAGS ?= $(if $(WEIR_TEST_FULL),-timeout 90m)
 PKG       ?= ./...
 # Tests that take this long are listed after a run.
 SLOW      ?= 5s
-# The Unix time at which make test-listed and make test-changed stop; 0 for never.
+# The Unix time at which make test-changed stops; 0 for never.
 UNTIL     ?= 0
+# Which share of the tests make test-all runs, as in SHARE=3/12; by default all. Shares are cut by .ci/test-times.
+SHARE     ?=
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
@@ -83,7 +85,7 @@ export GOFLAGS := $(filter-out $(SHARED),$(shell $(GO) env GOFLAGS 2>/dev/null))
 export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-listed test-changed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers schema model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
+.PHONY: help build demo test test-all test-plain test-race test-alone test-thirdparty test-peers test-listed test-changed test-concurrent test-newest test-copies poolers lint lint-format lint-workflows lint-consumers schema model peers fuzz cover bench cost gobench torture invoices stories year shards chaos drill scenarios scale rollout releases screenshots docker vuln licences chart release digests clean need-go need-tests need-compiler need-listed need-tools need-staticcheck
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -104,7 +106,7 @@ SUITE = mkdir -p bin && $(GO) build -buildvcs=false -o bin/suite ./internal/lab/
 	bin/suite -p $(PARALLEL) -slow $(SLOW) -times bin/$@-times.txt $(ALLOW)
 ALLOW = -allow .ci/skips
 LONG_SUITE = newest=$$(.ci/newest $(TOOLS) $(NEWEST)); export WEIR_TEST_POSTGRES_BIN=$${WEIR_TEST_POSTGRES_BIN-$$newest}; \
-	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS)
+	$(SUITE) $$(command -v micromamba >/dev/null || echo -allow .ci/skips-without-micromamba) -skips $(SKIPS) $(addprefix -share ,$(SHARE))
 
 # PACKAGES has those of PKG, the longest first. go test ignores that it names these twice.
 list = $(or $(shell $(GO) list -e -find -buildvcs=false $(1)),$(error no package matches $(1)))
@@ -115,25 +117,28 @@ test: need-tests ## Run the short tests, which need only Go and Postgres (instal
 	@$(SUITE) -skips count -- -short -timeout 20m $(TESTFLAGS) $(PACKAGES)
 
 test-all: need-tools ## Run all tests: also the long ones, brokers, browser and other languages (installs what they need)
-	@$(MAKE) --no-print-directory --keep-going --assume-old=need-tools test-plain test-race test-alone $(if $(filter ./...,$(PKG)),test-thirdparty)
+	@$(MAKE) --no-print-directory --keep-going --assume-old=need-tools test-plain test-race test-alone $(if $(filter ./...,$(PKG)),test-thirdparty test-peers)
 
 test-plain: need-tools ## Run a part of test-all: the packages that aren't in RACE
 	@packages='$(filter-out $(call list,$(RACE)),$(PACKAGES))'; test -n "$$packages" || exit 0; \
-	$(LONG_SUITE) -- -timeout 65m $(TESTFLAGS) $$packages
+	$(LONG_SUITE) -packages "$$packages" -- -timeout 65m $(TESTFLAGS)
 
 test-race: need-tools ## Run a part of test-all: the packages in RACE but not in ALONE, with the race detector
 	@packages='$(filter-out $(call list,$(ALONE)),$(RACE_PACKAGES))'; test -n "$$packages" || exit 0; \
-	$(LONG_SUITE) -- -race -timeout 65m $(TESTFLAGS) $$packages
+	$(LONG_SUITE) -packages "$$packages" -- -race -timeout 65m $(TESTFLAGS)
 
 test-alone: need-tools ## Run a part of test-all: the packages in both RACE and ALONE, with the race detector
 	@packages='$(filter $(call list,$(ALONE)),$(RACE_PACKAGES))'; test -n "$$packages" || exit 0; \
-	$(LONG_SUITE) -- -race -timeout 65m $(TESTFLAGS) $$packages
+	$(LONG_SUITE) -packages "$$packages" -- -race -timeout 65m $(TESTFLAGS)
 
 test-thirdparty: need-tools ## Run a part of test-all: the module internal/lab/thirdparty
-	@$(LONG_SUITE) -module internal/lab/thirdparty -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS) ./...
+	@$(LONG_SUITE) -module internal/lab/thirdparty -packages ./... -- $(if $(WEIR_TEST_FULL),-race) -timeout 30m $(TESTFLAGS)
 
-test-listed: need-listed ## Run the long tests that CI runs for each change, which .ci/long-tests lists
-	@$(LONG_SUITE) -only .ci/long-tests -until $(UNTIL) -- -timeout 30m $(TESTFLAGS)
+test-peers: need-tools ## Run a part of test-all: the module internal/lab/peers
+	@$(LONG_SUITE) -module internal/lab/peers -packages ./... -- -timeout 30m $(TESTFLAGS)
+
+test-listed: need-listed ## Run the long tests that .ci/long-tests lists
+	@$(LONG_SUITE) -only .ci/long-tests -- -timeout 40m $(TESTFLAGS)
 
 # Some of these tests may need a program that need-listed doesn't install. Their skips are shown.
 test-changed: override SKIPS = show
@@ -160,7 +165,7 @@ poolers: need-tests need-tools ## Run all tests through a real PgBouncer, once i
 
 MODULES = $(patsubst %/go.mod,%,$(shell find . -name go.mod -not -path './bin/*' -not -path '*/testdata/*'))
 
-lint: lint-format lint-workflows lint-consumers $(addprefix lint/,$(MODULES)) ## Check format, workflows, go vet and staticcheck, in every module
+lint: lint-format lint-workflows lint-consumers $(addprefix lint/,$(MODULES)) ## Check format, workflows, go vet, go fix and staticcheck, in every module
 
 lint-format: need-go
 	@files=$$(gofmt -l .); test -z "$$files" || { echo "gofmt -w these:"; echo "$$files"; exit 1; } >&2
@@ -171,10 +176,11 @@ lint-workflows: need-go # without micromamba, Go builds actionlint
 	PATH="$(TOOLS)/actionlint/bin:$$PATH" actionlint .github/workflows/*.yml
 
 lint-consumers: need-staticcheck # each file is a program of its own, which ./... leaves out
-	for file in examples/consumers/*.go; do $(GO) vet $$file && bin/tools/staticcheck $$file || exit; done
+	for file in examples/consumers/*.go; do $(GO) vet $$file && $(GO) fix -diff $$file && bin/tools/staticcheck $$file || exit; done
 
 lint/%: need-staticcheck
 	cd $* && $(GO) vet ./...
+	cd $* && $(GO) fix -diff ./...
 	cd $* && $(CURDIR)/bin/tools/staticcheck ./...
 
 schema: need-tests ## Rewrite migrations/schema.json and privileges.txt, after a change of a table or a grant (needs Postgres 15)
@@ -260,6 +266,7 @@ docker: ## Build the image
 	docker $(DOCKERBUILD) --build-arg GO_IMAGE=$(GO_IMAGE) -t $(IMAGE) .
 
 chart: build ## Lint and render the Helm chart, and let weir check its configuration (a module of its own)
+	@command -v promtool >/dev/null || .ci/postgres prometheus
 	cd deploy/helm && WEIR_TEST_BIN=$(abspath $(WEIR_BIN)) $(GO) test -vet=off -count=1 .
 
 vuln: need-go ## Check for known vulnerabilities in the code that weir calls

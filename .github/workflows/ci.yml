@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, short, long, race, releases, others, changed] # short installs nothing but Postgres, as for a newcomer
+        part: [lint, short, releases, others] # short installs nothing but Postgres, as for a newcomer
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 45 }}
     container: # Debian, as root: the scripts install what they need
@@ -26,6 +26,29 @@ jobs:
       - run: .ci/run ${{ matrix.part }}
         env:
           WEIR_TEST_FULL: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '1' || '' }}
+
+  tests: # all of them, in shares of about equal time
+    strategy:
+      fail-fast: false
+      matrix:
+        share: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 240 || 45 }}
+    container:
+      image: golang:1.27-bookworm
+      options: --init --shm-size 1g --cap-add SYS_PTRACE
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with: {fetch-depth: 0, persist-credentials: false}
+      - run: chown -R root .
+      - run: .ci/run tests ${{ matrix.share }}/${{ strategy.job-total }}
+        env:
+          WEIR_TEST_FULL: ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '1' || '' }}
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+        with: # for .ci/record-times
+          name: times-${{ matrix.share }}-${{ github.run_attempt }}
+          path: bin/*-times.txt
 
   torture:
     runs-on: ubuntu-24.04

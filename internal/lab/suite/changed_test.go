@@ -57,10 +57,10 @@ func commit(t *testing.T, files map[string]string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func TestChangedFilesAndFolders(t *testing.T) {
+func TestChangedFiles(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeFiles(t, map[string]string{"go.mod": "module sample\n"})
-	if c := changesSince("1234567", "."); c.unknown == nil || !c.mayTouch([]string{"./broker"}) {
+	if c := changesSince("1234567", "."); c.unknown == nil {
 		t.Errorf("without history: %+v", c)
 	}
 	release := commit(t, map[string]string{"broker/a.go": "", "edited": ""})
@@ -71,14 +71,6 @@ func TestChangedFilesAndFolders(t *testing.T) {
 	c := changesSince(release, ".")
 	if want := []string{"edited", "untracked", "web/newer.go", "brokers/older.go"}; !slices.Equal(c.files, want) {
 		t.Errorf("got %+v, want %q", c, want)
-	}
-	list := []entry{{name: "Always"}, {name: "Broker", after: []string{"./broker"}}, {name: "Web", after: []string{"./x", "./web"}}}
-	if due, spared := choose(list, c); len(due) != 2 || len(spared) != 1 || spared[0].name != "Broker" {
-		t.Errorf("%v are due, and %v aren't", due, spared)
-	}
-	writeFiles(t, map[string]string{"go.mod": "module other\n"})
-	if _, spared := choose(list, changesSince(release, ".")); len(spared) > 0 {
-		t.Errorf("%v aren't due after a change of go.mod", spared)
 	}
 
 	var out strings.Builder

@@ -16,12 +16,11 @@ import (
 
 // runChanged runs the long tests in the files that have changed, except for those that the list has run. The packages
 // with the latest changes go first. When ctx ends, it stops, and names the tests that it has left out. That is no failure.
-func runChanged(ctx context.Context, r *report, c changes, list []entry, parallel int, args []string) error {
+func runChanged(ctx context.Context, r *report, c changes, listed []entry, parallel int, args []string) error {
 	if c.unknown != nil {
 		fmt.Fprintf(r.out, "No tests of changed files have run: %v. Clone with the whole history.\n", c.unknown)
 		return nil
 	}
-	listed, _ := choose(list, c)
 	var changed []entry
 	long := map[string]map[string][]string{} // by folder and file
 	for _, file := range c.files {
@@ -49,11 +48,6 @@ func runChanged(ctx context.Context, r *report, c changes, list []entry, paralle
 		}
 	}
 	tests, err := runSelections(ctx, r, selections(changed), parallel, args)
-	return r.endedEarly(ctx, tests, err)
-}
-
-// endedEarly names the tests for which no time was left, and returns an error if another has failed.
-func (r *report) endedEarly(ctx context.Context, tests []test, err error) error {
 	if ctx.Err() != nil {
 		r.printLeftOut(tests)
 	}

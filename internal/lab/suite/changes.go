@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"slices"
 	"strings"
 )
 
@@ -41,12 +40,4 @@ func changesSince(commit, module string) (c changes) {
 		}
 	}
 	return c
-}
-
-// mayTouch reports whether one of the folders may have changed, or a library.
-func (c changes) mayTouch(folders []string) bool {
-	return c.unknown != nil || slices.ContainsFunc(c.files, func(file string) bool {
-		isIn := func(folder string) bool { return strings.HasPrefix("./"+file, folder+"/") }
-		return file == "go.mod" || slices.ContainsFunc(folders, isIn)
-	})
 }

@@ -43,10 +43,9 @@ func (s selection) tests(module string) (tests []test) {
 type entry struct {
 	folder, name string
 	race         bool
-	after        []string // if set, the test runs only after a change in one of these folders
 }
 
-// readList reads a file with lines such as "./relay TestTwoRelays -race" and "./cli TestKafkaPage after ./kafka".
+// readList reads a file with lines such as "./relay TestTwoRelays -race".
 func readList(file string) (all []entry, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -57,27 +56,14 @@ func readList(file string) (all []entry, err error) {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		test, after, _ := strings.Cut(line, " after ")
-		test, race := strings.CutSuffix(test, " -race")
+		test, race := strings.CutSuffix(line, " -race")
 		fields := strings.Fields(test)
 		if len(fields) != 2 {
-			return nil, fmt.Errorf(`%s: %q: write a package's folder, a test's name, perhaps -race, and perhaps "after" with folders`, file, line)
+			return nil, fmt.Errorf(`%s: %q: write a package's folder, a test's name, and perhaps -race`, file, line)
 		}
-		all = append(all, entry{folder: fields[0], name: fields[1], race: race, after: strings.Fields(after)})
+		all = append(all, entry{folder: fields[0], name: fields[1], race: race})
 	}
 	return all, nil
-}
-
-// choose divides a list into the tests that have to run, and those whose folders are unchanged.
-func choose(list []entry, c changes) (due, spared []entry) {
-	for _, e := range list {
-		if len(e.after) == 0 || c.mayTouch(e.after) {
-			due = append(due, e)
-		} else {
-			spared = append(spared, e)
-		}
-	}
-	return due, spared
 }
 
 // selections groups tests by their packages, which keep the order in which they first appear.

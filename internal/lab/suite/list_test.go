@@ -17,7 +17,7 @@ func TestReadList(t *testing.T) {
 		list, err := readList(file)
 		return selections(list), err
 	}
-	got, err := read("# why\n./b TestOne\n\n./a TestTwo -race after ./c\n./b TestThree after ./c ./d\n./a TestFour\n")
+	got, err := read("# why\n./b TestOne\n\n./a TestTwo -race\n./b TestThree\n./a TestFour\n")
 	want := []selection{
 		{folder: "./b", names: []string{"TestOne", "TestThree"}},
 		{folder: "./a", race: true, names: []string{"TestTwo"}},
@@ -38,13 +38,6 @@ func TestListedTestsExist(t *testing.T) {
 		entries, err := readList(list)
 		if err != nil {
 			t.Fatal(err)
-		}
-		for _, e := range entries {
-			for _, folder := range e.after {
-				if _, err := os.Stat(folder); err != nil || !strings.HasPrefix(folder, "./") || strings.HasSuffix(folder, "/") {
-					t.Errorf("%s names no folder such as ./relay: correct the line of %s in %s", folder, e.name, list)
-				}
-			}
 		}
 		for _, s := range selections(entries) {
 			source := testSource(t, s.folder)

@@ -5,6 +5,7 @@
 //	suite -skips fail -allow FILE -- -race ./relay
 //	suite -skips fail -only FILE
 //	suite -only FILE -changed -until 1800000000
+//	suite -share 3/12 -packages ./... -- -race
 package main
 
 import (
@@ -31,11 +32,15 @@ func main() {
 	r := &report{out: os.Stdout}
 	only := flag.String("only", "", "run only the tests that this `file` lists, and fail if one doesn't exist")
 	changed := flag.Bool("changed", false, "instead of the tests of -only, run the other long tests in the files that have changed since the latest release")
-	until := flag.Int64("until", 0, "with -only, stop at this Unix `time`, and name the tests that are left out")
+	until := flag.Int64("until", 0, "with -changed, stop at this Unix `time`, and name the tests that are left out")
 	times := flag.String("times", "", "write the time of every test to this `file`")
 	slow := flag.Duration("slow", 5*time.Second, "print the tests that take this long")
 	skips := flag.String("skips", "show", "what to do about a skip that isn't allowed: count, show or fail")
 	parallel := flag.Int("p", 2, "how many packages are tested at once")
+	packages := flag.String("packages", "", "test these `packages`, beside those among the arguments")
+	var share share
+	flag.Func("share", "run only this `share` of the tests of -packages, such as 3/12", share.set)
+	record := flag.String("record", ".ci/test-times", "divide the shares by the times in this `file`")
 	flag.StringVar(&r.module, "module", ".", "run go test in this `folder`")
 	flag.Func("allow", "a `file` that lists allowed skips; repeatable", r.allow)
 	flag.Parse()
@@ -63,11 +68,11 @@ func main() {
 			return runChanged(ctx, r, changesSince(releases.Latest(), r.module), list, *parallel, args)
 		})
 	case *only != "":
-		err = limited(*until, func(ctx context.Context) error {
-			return runListed(ctx, r, changesSince(releases.Latest(), r.module), list, *parallel, args)
-		})
+		err = runListed(context.Background(), r, list, *parallel, args)
+	case share.of > 0:
+		err = runShare(r, share, *record, strings.Fields(*packages), *parallel, args)
 	default:
-		err = goTest(context.Background(), r, append([]string{"-p", fmt.Sprint(*parallel)}, args...))
+		err = goTest(context.Background(), r, slices.Concat([]string{"-p", fmt.Sprint(*parallel)}, args, strings.Fields(*packages)))
 	}
 	err = errors.Join(err, removeServer(), r.printTimes(*slow, *times))
 	if *skips != "count" {
@@ -102,18 +107,11 @@ func limited(until int64, run func(context.Context) error) error {
 	return errors.Join(run(ctx), context.Cause(interrupted))
 }
 
-// runListed runs the tests of a list, except for those that wait for a change of their folders.
-func runListed(ctx context.Context, r *report, c changes, list []entry, parallel int, args []string) error {
-	due, spared := choose(list, c)
-	if c.unknown != nil {
-		fmt.Fprintf(r.out, "All listed tests run: %v.\n", c.unknown)
-	}
-	for _, e := range spared {
-		fmt.Fprintf(r.out, "left out, since its folders are as in the latest release: %s %s\n", e.folder, e.name)
-	}
-	tests, err := runSelections(ctx, r, selections(due), parallel, args)
-	if err != nil || ctx.Err() != nil {
-		return r.endedEarly(ctx, tests, err)
+// runListed runs all tests of a list, however long they take.
+func runListed(ctx context.Context, r *report, list []entry, parallel int, args []string) error {
+	tests, err := runSelections(ctx, r, selections(list), parallel, args)
+	if err != nil {
+		return err
 	}
 	return r.ran(tests)
 }

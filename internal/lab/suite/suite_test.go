@@ -41,8 +41,8 @@ func TestNothingGoesUnseen(t *testing.T) {
 	if got, want := first.count(), (tally{passed: 2, failed: 1, skipped: 2, packagesFailed: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	list := []entry{{folder: ".", name: "TestLacks"}, {folder: ".", name: "TestLong"}, {folder: ".", name: "TestBroken", after: []string{"./a"}}}
-	if err := runListed(t.Context(), second, changes{}, list, 2, []string{"-vet=off"}); err != nil {
+	list := []entry{{folder: ".", name: "TestLacks"}, {folder: ".", name: "TestLong"}}
+	if err := runListed(t.Context(), second, list, 2, []string{"-vet=off"}); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
