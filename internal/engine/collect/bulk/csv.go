@@ -3,6 +3,7 @@ package bulk
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -29,6 +30,10 @@ type csvRows struct {
 	places  []int    // of these columns
 	unnamed []int    // the places of columns without a name, which must be empty
 	nested  []int    // the places of columns that hold JSON, into which a flag's path leads
+	needed  int      // how many columns a record must have: none behind them is read
+
+	shortest int          // how many columns the shortest record so far has had; 0 before the first
+	clocks   []clockWatch // of the columns that --ignore-others leaves out
 }
 
 func newCSV(in io.Reader, delimiter string, escaped bool) *csvRows {
@@ -135,16 +140,29 @@ func (r *csvRows) swallows(p piece) bool {
 	text, comma := bytes.TrimRight(p.text, "\r\n"), []byte(r.in.quotes.comma)
 	first, _, _ := bytes.Cut(text, []byte("\n"))
 	last := text[bytes.LastIndexByte(text, '\n')+1:]
-	return min(bytes.Count(first, comma), bytes.Count(last, comma)) >= len(r.header)-1
+	return min(bytes.Count(first, comma), bytes.Count(last, comma)) >= max(cmp.Or(r.shortest, len(r.header)), 3)-1
+}
+
+// checkWidth lets a record lack its last columns if nothing reads them: many programs leave out empty cells there.
+func (r *csvRows) checkWidth(fields []string) error {
+	switch n := len(fields); {
+	case n < r.needed || n > len(r.header):
+		return fmt.Errorf("has %d columns, the header has %d", n, len(r.header))
+	case n == r.needed && n < r.shortest && !strings.HasSuffix(r.text, "\n"):
+		return fmt.Errorf("has %d columns, fewer than any line before it, and no line end: the file may be cut off within its last cell", n)
+	default:
+		r.shortest = min(n, cmp.Or(r.shortest, n))
+		return nil
+	}
 }
 
 // fill returns the cells of a record.
 func (r *csvRows) fill(fields []string) ([]cell, error) {
-	if len(fields) != len(r.header) {
-		return nil, fmt.Errorf("has %d columns, the header has %d", len(fields), len(r.header))
+	if err := r.checkWidth(fields); err != nil {
+		return nil, err
 	}
 	for _, place := range r.unnamed {
-		if filled(fields[place]) {
+		if place < len(fields) && filled(fields[place]) {
 			return nil, fmt.Errorf("column %d has no name: map it with --column '#%[1]d=KEY', or leave it out with --ignore '#%[1]d'", place+1)
 		}
 	}
@@ -155,6 +173,9 @@ func (r *csvRows) fill(fields []string) ([]cell, error) {
 		if name := r.header[place]; strings.HasPrefix(name, " ") || strings.HasSuffix(name, " ") { // the file pads its columns
 			r.cells[i].text = strings.Trim(fields[place], " ")
 		}
+	}
+	if err := r.checkIgnoredClocks(fields); err != nil {
+		return nil, err
 	}
 	if r.nested == nil {
 		return r.cells, nil

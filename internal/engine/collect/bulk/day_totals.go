@@ -27,7 +27,7 @@ func (d *dayTotals) note(at time.Time, text string) {
 		return
 	}
 	isDate := !strings.Contains(text, ":") && strings.Trim(text, "0123456789") != ""
-	isMidnight := at.Unix()%(24*60*60) == 0 || strings.Contains(text, "00:00:00")
+	isMidnight := at.Unix()%(24*60*60) == 0 || strings.Contains(text, "00:00:00") || midnight.MatchString(text)
 	d.notAtStart = d.notAtStart || !isDate && !isMidnight
 	d.notAtEnd = d.notAtEnd || !strings.Contains(text, "23:59:59")
 }

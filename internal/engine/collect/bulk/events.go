@@ -49,10 +49,13 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 			e.Value, err = s.number(c)
 			valued = true
 		case "at":
-			e.At, err = s.time(c)
+			if c, err = wholeAt(c, cells); err == nil {
+				e.At, err = s.time(c)
+			}
 			if !s.settled && !e.At.IsZero() {
 				s.days.note(e.At, c.text)
 			}
+		case secondAt:
 		case "dimensions":
 			if s.settled {
 				e.Dimensions, err = s.sets.ofObject(c, s)

@@ -135,6 +135,7 @@ func (r *csvRows) name(names []string, c *columns) error {
 			r.places = append(r.places, i)
 		}
 		key, err := c.resolve(name, "column")
+		key = c.partOfAt(key, r.cells)
 		switch {
 		case !utf8.ValidString(name) && len(name) <= maxName:
 			return inputError("the header's column %q %w", name, errEncoding)
@@ -144,6 +145,7 @@ func (r *csvRows) name(names []string, c *columns) error {
 			return inputError("the header is the one column %q: name what separates the columns with --delimiter, or the header's line with --header-line", name)
 		case errors.Is(err, errUnknown):
 			unknown = append(unknown, name)
+			r.watchForClocks(name, i)
 		case errors.As(err, new(Doubt)):
 			return err
 		case err != nil:
@@ -160,6 +162,9 @@ func (r *csvRows) name(names []string, c *columns) error {
 	}
 	if err := c.unknown(unknown, "column"); err != nil {
 		return InputError{err}
+	}
+	for _, place := range slices.Concat(r.places, r.nested) {
+		r.needed = max(r.needed, place+1)
 	}
 	return nil
 }

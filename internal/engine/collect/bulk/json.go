@@ -76,7 +76,7 @@ func (o *objects) add(path, value string, isString bool) error {
 			key = o.object + "." + path[len(path)-len(inner):]
 		}
 	}
-	return o.keep(key, value, isString)
+	return o.keep(o.partOfAt(key, o.cells), value, isString)
 }
 
 func (o *objects) keep(key, value string, isString bool) error {
