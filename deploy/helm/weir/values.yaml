@@ -73,7 +73,7 @@ podSecurityContext:
   fsGroup: 65532
   seccompProfile: {type: RuntimeDefault}
 
-# More variables of the relays.
+# More variables of the relays. The migration gets them too, except those that begin with PG or WEIR_DATABASE.
 env: []
 
 # For relays and migrations alike. An init container with restartPolicy: Always is a sidecar, such as a database's proxy.

@@ -70,19 +70,6 @@ databases:
 {{- end }}
 {{- end }}
 
-{{/* The settings of the migration. They leave out the lanes, whose secrets it doesn't have. */}}
-{{- define "weir.migrated" -}}
-{{- include "weir.databases" . }}
-{{- $usage := .Values.config.usage | default dict }}
-{{- with pick $usage "tables" "customers_query" "customers_from" }}
-{{- $meters := dict }}
-{{- range $name, $meter := $usage.meters }}
-{{- $_ := set $meters $name (pick ($meter | default dict) "aggregate" "dimensions" "unit" "expire_after" "repeat") }}
-{{- end }}
-usage: {{ set . "meters" $meters | toJson }}
-{{- end }}
-{{- end }}
-
 {{/* The variables that hold the connection strings. It gets the values, the Secret, and the names of its optional keys. */}}
 {{- define "weir.urls" -}}
 {{- range $database := .Values.databases | default (list dict) }}
@@ -139,17 +126,24 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{/* A container that works as the schema's owner. */}}
+{{/*
+A container that works as the schema's owner. It has the relays' settings, also those in variables, but not their
+connections. It opens no file of a lane's secret. A Secret that a variable names may come only with the release.
+*/}}
 {{- define "weir.owner" -}}
 {{ include "weir.container" . }}
 env:
   {{- include "weir.urls" (dict "Values" .Values "secret" .Values.migrate.secret "optional" list) | trim | nindent 2 }}
-  {{- if include "weir.migrated" . }}
   - {name: WEIR_CONFIG, value: /etc/weir/config/weir.yaml}
+  {{- range deepCopy .Values.env }}
+  {{- if not (regexMatch "^(PG|WEIR_DATABASE|WEIR_CONFIG$)" .name) }}
+  {{- range pick (.valueFrom | default dict) "secretKeyRef" "configMapKeyRef" }}
+  {{- $_ := set . "optional" true }}
+  {{- end }}
+  - {{ toJson . }}
+  {{- end }}
   {{- end }}
 volumeMounts:
   - {name: secrets, mountPath: /etc/weir/secrets, readOnly: true}
-  {{- if include "weir.migrated" . }}
   - {name: labels, mountPath: /etc/weir/config, readOnly: true}
-  {{- end }}
 {{- end }}

@@ -25,9 +25,8 @@ spec:
       labels:
         {{- include "weir.labels" . | nindent 8 }}
         app.kubernetes.io/component: migrate
-      {{- /* Before the first install there is no ConfigMap, so the pod carries its settings itself. */}}
-      {{- $list := empty (include "weir.migrated" .) | ternary dict (dict "weir/config" (include "weir.migrated" .)) }}
-      annotations: {{ merge $list .Values.podAnnotations | toJson }}
+      {{- /* Before a release the ConfigMap is missing or old, so the pod carries its settings itself. */}}
+      annotations: {{ merge (dict "weir/config" (include "weir.config" .)) .Values.podAnnotations | toJson }}
     spec:
       {{- include "weir.pod" . | nindent 6 }}
       restartPolicy: Never
@@ -39,9 +38,7 @@ spec:
       volumes:
         - name: secrets
           secret: {secretName: {{ quote .Values.migrate.secret }}, defaultMode: 288} # 0440
-        {{- if include "weir.migrated" . }}
         - name: labels
           downwardAPI:
             items: [{path: weir.yaml, fieldRef: {fieldPath: "metadata.annotations['weir/config']"}}]
-        {{- end }}
 {{- end }}
