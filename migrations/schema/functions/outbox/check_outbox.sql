@@ -62,8 +62,12 @@ BEGIN
         END IF;
     END IF;
     -- Comparing texts is cheap, and finds every time that is two days old, whatever its zone and the session's.
+    -- Unix seconds are compared as numbers.
     IF current_setting('weir.twins', true) = 'omit' OR NEW.quarantine_reason IS NOT NULL
-       OR (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS') THEN
+       OR (CASE WHEN jsonb_typeof(NEW.payload -> 'timestamp') = 'number'
+                THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
+                ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')
+           END) THEN
         RETURN CASE TG_OP WHEN 'INSERT' THEN weir.unless_repeated(NEW) ELSE NEW END;
     END IF;
     RETURN NEW;
