@@ -61,7 +61,7 @@ BEGIN
                    order_key, traceparent, due_at, row_created_at,
                    CASE WHEN doubtful THEN free_ref ELSE subject_ref END, CASE WHEN doubtful THEN 'maybe_sent_before' END
               FROM unsent
-             WHERE %4$L OR NOT doubtful
+             WHERE CASE WHEN may_repeat THEN NOT weir.repeats_packed(unsent) ELSE %4$L OR NOT doubtful END
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter, subject_ref
         )

@@ -3,8 +3,8 @@
 --
 -- A low key proves nothing: its row may have committed late, or have been set back to pending. But after a restart,
 -- either the sequence is below the highest moved key, or it has given that key to another row. In the second case,
--- weir.recognise_item can judge each row by itself, unless the items are gone or packed: a move compares only the rows
--- that its INSERT leaves out. So a packed item shows a row as moved only if it has the same payload.
+-- weir.recognise_item can judge each row by itself, unless the items are gone: a move compares only the rows that its
+-- INSERT leaves out.
 CREATE OR REPLACE FUNCTION weir.sequence_restarted(entry weir.outbox_tables, keys text[])
  RETURNS boolean
  LANGUAGE plpgsql
@@ -37,8 +37,7 @@ BEGIN
                                   OFFSET 0)
                        OR EXISTS (SELECT FROM weir.packed_by_identity(ARRAY[weir.identity(
                                               i.tenant_key, i.subject_kind, i.subject_ref, i.exporter,
-                                              i.destination_account, i.mode, i.mapping_version)]) weir_packed
-                                   WHERE weir_packed.payload = i.payload)))$sql$,
+                                              i.destination_account, i.mode, i.mapping_version)]))))$sql$,
         entry.relation, entry.key, entry.settings ->> 'pending', weir.items_sql(entry, 'now()'))
        INTO unknown USING highest, (entry.moved_keys ->> 'created_at')::timestamptz;
     RETURN unknown;

@@ -66,6 +66,9 @@ BEGIN
             SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
                    destination_account, payload, order_key, traceparent, due_at, row_created_at
               FROM weir_wanted
+             WHERE CASE WHEN payload ? 'value' AND EXISTS (SELECT FROM weir.packed_entry(weir.identity(
+                                 tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version)))
+                        THEN NOT weir.repeats_packed(weir_wanted) ELSE true END
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter
         )
@@ -267,7 +270,7 @@ BEGIN
                    order_key, traceparent, due_at, row_created_at,
                    CASE WHEN doubtful THEN free_ref ELSE subject_ref END, CASE WHEN doubtful THEN 'maybe_sent_before' END
               FROM unsent
-             WHERE 'f' OR NOT doubtful
+             WHERE CASE WHEN may_repeat THEN NOT weir.repeats_packed(unsent) ELSE 'f' OR NOT doubtful END
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter, subject_ref
         )
@@ -302,6 +305,9 @@ BEGIN
             SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
                    destination_account, payload, order_key, traceparent, due_at, row_created_at
               FROM weir_wanted
+             WHERE CASE WHEN payload ? 'value' AND EXISTS (SELECT FROM weir.packed_entry(weir.identity(
+                                 tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version)))
+                        THEN NOT weir.repeats_packed(weir_wanted) ELSE true END
                 ON CONFLICT DO NOTHING
             RETURNING id, exporter, subject_ref
         )
