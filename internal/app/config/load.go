@@ -92,6 +92,7 @@ func (c *Config) resolve() {
 			*address = ""
 		}
 	}
+	c.Subscriptions.NoteProviders(c.Bills)
 	if c.Usage.CustomersView() != "" { // a tenant that the view lacks is unknown
 		for name, m := range c.Usage.Meters {
 			m.Customers = "table"

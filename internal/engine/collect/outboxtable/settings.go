@@ -86,6 +86,8 @@ type Item struct {
 	DestinationAccount string `yaml:"destination_account" form:"sql"`
 	// SQL of the producer's W3C trace context. Empty: none.
 	Traceparent string `yaml:"traceparent" form:"sql"`
+
+	forProvider bool // see NoteProviders
 }
 
 var (
@@ -172,6 +174,8 @@ type storedItem struct {
 	MappingVersion     string `json:"mapping_version"`
 	DestinationAccount string `json:"destination_account"`
 	Traceparent        string `json:"traceparent"`
+
+	ForProvider bool `json:"for_provider,omitempty"` // its lane sends to a billing provider, so the payload is usage
 }
 
 func (e Entry) stored() stored {
@@ -205,6 +209,8 @@ func (e Entry) stored() stored {
 			MappingVersion:     cmp.Or(item.MappingVersion, "1"),
 			DestinationAccount: cmp.Or(item.DestinationAccount, "''"),
 			Traceparent:        cmp.Or(item.Traceparent, "NULL"),
+
+			ForProvider: item.forProvider,
 		}
 		if one.Lane != name {
 			one.Suffix = ":" + name
@@ -223,6 +229,17 @@ func (s Settings) Tables() Settings {
 		}
 	}
 	return tables
+}
+
+// NoteProviders marks the items whose lanes send to a billing provider. Their times get the entry's zone, and a preview
+// checks their payloads.
+func (s Settings) NoteProviders(bills func(lane string) bool) {
+	for _, e := range s {
+		for name, item := range e.Items {
+			item.forProvider = bills(cmp.Or(item.Lane, name))
+			e.Items[name] = item
+		}
+	}
 }
 
 // AmongSeveral returns the settings for one of several databases. Entries that it doesn't have yet will begin their

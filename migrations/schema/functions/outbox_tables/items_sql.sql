@@ -1,6 +1,7 @@
 -- Returns the query for the items of one row of an outbox table, to be joined laterally. since is SQL for the latest time
 -- at which the row is known not to have been pending. may_repeat says that the row may go if the item is there already.
--- Otherwise its key may recur, and weir.recognise_item decides.
+-- Otherwise its key may recur, and weir.recognise_item decides. Only a payload for a billing provider gets the entry's time
+-- zone: a message is sent as it was written.
 CREATE OR REPLACE FUNCTION weir.items_sql(entry weir.outbox_tables, since text)
  RETURNS text
  LANGUAGE plpgsql
@@ -22,7 +23,9 @@ BEGIN
                   WHERE (%s\n)',
                item ->> 'lane', item ->> 'mode', item ->> 'mapping_version', item ->> 'tenant_key', item ->> 'subject_kind',
                coalesce(item ->> 'subject_ref', format(E'%L || (%s\n)::text || %L', prefix, entry.key, item ->> 'suffix')),
-               item ->> 'destination_account', item ->> 'payload', entry.settings ->> 'order_key', item ->> 'traceparent',
+               item ->> 'destination_account',
+               format(CASE WHEN item ? 'for_provider' THEN E'weir.with_time_zone((%s\n)::jsonb)' ELSE '%s' END, item ->> 'payload'),
+               entry.settings ->> 'order_key', item ->> 'traceparent',
                -- A row without a time has most likely just arrived, unless nobody has looked for a while.
                format($$coalesce(%s, CASE WHEN %s > now() - interval '2 s' THEN now() END)$$, weir.row_time_sql(entry), since),
                since, coalesce(created, 'NULL'), repeats OR item ? 'subject_ref', item ->> 'where'), ' UNION ALL ' ORDER BY number)

@@ -1,5 +1,5 @@
 -- Lists what a person must know before weir.configure_outbox_tables applies these settings: which rows would begin to
--- move, go to other lanes or count as repeats, and which would stop.
+-- move, go to other lanes, count as repeats or get a payload that can't be sent, and which would stop.
 CREATE OR REPLACE FUNCTION weir.outbox_tables_to_confirm(settings jsonb)
  RETURNS TABLE(subscription text, change text)
  LANGUAGE plpgsql
@@ -13,6 +13,7 @@ DECLARE
     entry     weir.outbox_tables;
     same_rows boolean;
     counted   record;
+    faults    text[];
 BEGIN
     FOR subscription, given IN SELECT * FROM jsonb_each(settings) ORDER BY 1 LOOP
         entry := weir.resolve_outbox_table(subscription, given);
@@ -31,8 +32,14 @@ BEGIN
                              (SELECT count(*) FROM weir.held_rows h WHERE h.subscription = stored.name AND NOT h.locked));
             RETURN NEXT;
         END IF;
+        -- An item whose rows and payload stay as they are has been checked before.
+        faults := array_remove(ARRAY(
+            SELECT weir.check_payloads(entry, item)
+              FROM jsonb_array_elements(given -> 'items') item
+             WHERE NOT (same_rows AND stored.settings -> 'items' @> jsonb_build_array(jsonb_build_object(
+                            'name', item -> 'name', 'lane', item -> 'lane', 'where', item -> 'where', 'payload', item -> 'payload')))), NULL);
         -- A further item that takes all rows can lose none.
-        CONTINUE WHEN same_rows
+        CONTINUE WHEN same_rows AND faults = '{}'
             AND (given ->> 'unmatched' = 'skip' AND stored.settings ->> 'unmatched' IS DISTINCT FROM 'skip') IS NOT TRUE
             AND NOT EXISTS (SELECT
                               FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, lane text, "where" text)
@@ -52,6 +59,7 @@ BEGIN
             CASE WHEN counted.pending > 0 THEN 'If some were sent already, narrow subscriptions.' || subscription || '.pending.' END);
         RETURN NEXT;
         RETURN QUERY SELECT subscription, weir.describe_pending(entry, settings);
+        RETURN QUERY SELECT subscription, unnest(faults);
         CONTINUE WHEN same_rows;
         change := 'Has your old relay stopped? A row that both send arrives twice, and its destination counts it as two.';
         RETURN NEXT;
