@@ -43,6 +43,7 @@ func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slo
 			continue
 		}
 		s.followers[name] = subscription.NewMover(db, name, entry.Config, log, s.enqueued)
+		s.followers[name].WaitForSettings(entry.Unapplied)
 		s.movers = append(s.movers, s.followers[name])
 		for itemName, item := range entry.Items {
 			s.desks[cmp.Or(item.Lane, itemName)] = handover.NewDesk()
@@ -171,10 +172,13 @@ func (s *subscriptions) look(ctx context.Context) error {
 }
 
 // problems returns the followers that fail, and of which an inspection finds nothing: the database lacks their
-// subscription, or doesn't let the relay read it.
+// subscription or some of this relay's settings for it, or doesn't let the relay read it.
 func (s *subscriptions) problems() (all []problem.Case) {
 	for name, f := range sorted.Map(s.followers) {
-		if _, known := s.status.get()[name]; !known && f.Failing.Load() {
+		if unapplied := f.Unapplied(); unapplied != nil {
+			all = append(all, subscription.Failing.New(subscription.UnappliedFix,
+				"a relay moves no row of subscription %s: %s", name, unapplied.Cause()))
+		} else if _, known := s.status.get()[name]; !known && f.Failing.Load() {
 			all = append(all, subscription.Failing.New("the relay's log says why, and `weir doctor` what to do",
 				"the rows of subscription %s don't become items", name))
 		}

@@ -4,7 +4,7 @@
 //	settings ──weir.configure_outbox_tables──▶ weir.outbox_tables, and the publication weir_inserts
 //
 // SQL functions do the work, so another migration tool can apply the same settings. Relays go by what the database has:
-// of their own settings they use only an entry's name and interval.
+// they use their own settings only to find an entry, for its interval, and to wait while those aren't applied.
 //
 // # Invariants
 //
@@ -87,7 +87,8 @@ type Item struct {
 	// SQL of the producer's W3C trace context. Empty: none.
 	Traceparent string `yaml:"traceparent" form:"sql"`
 
-	forProvider bool // see NoteProviders
+	forProvider bool   // see NoteProviders
+	ownMode     string // see InTestMode
 }
 
 var (
@@ -175,7 +176,8 @@ type storedItem struct {
 	DestinationAccount string `json:"destination_account"`
 	Traceparent        string `json:"traceparent"`
 
-	ForProvider bool `json:"for_provider,omitempty"` // its lane sends to a billing provider, so the payload is usage
+	ForProvider bool   `json:"for_provider,omitempty"` // its lane sends to a billing provider, so the payload is usage
+	OwnMode     string `json:"own_mode,omitempty"`     // the mode of the settings, if weir test reset has replaced it
 }
 
 func (e Entry) stored() stored {
@@ -211,6 +213,7 @@ func (e Entry) stored() stored {
 			Traceparent:        cmp.Or(item.Traceparent, "NULL"),
 
 			ForProvider: item.forProvider,
+			OwnMode:     item.ownMode,
 		}
 		if one.Lane != name {
 			one.Suffix = ":" + name
@@ -259,6 +262,9 @@ func (s Settings) InTestMode() Settings {
 	for name, e := range changed {
 		e.Items = maps.Clone(e.Items)
 		for itemName, item := range e.Items {
+			if item.Mode != "test" {
+				item.ownMode = cmp.Or(item.Mode, "live")
+			}
 			item.Mode = "test"
 			e.Items[itemName] = item
 		}

@@ -54,7 +54,9 @@
 //     that this transaction has locked.
 //   - Of several relays, one moves: it holds weir.move_lock from before it reads the page.
 //   - A row leaves only with new items, or with items that are there already, or because the settings let it go.
+//   - No relay moves a row before the entry has had the items that the relay's own settings ask for.
 //   - Where keys may recur, an item counts as a row's own only if it has the row's payload and creation time.
+//   - A packed item counts as a live one does.
 //   - No row is moved once weir.sequence_restarted has seen its sequence give a key again, until key_version changes.
 //   - No row is moved before a visible, pending row with its order_key that comes earlier. Beside many dead rows, a
 //     row that became pending after a backlog was listed comes after that backlog. And a move of announced rows knows a row

@@ -73,6 +73,7 @@ type mover struct {
 
 	roundTrip time.Duration // the least that any move has taken outside of its statement; 0: none is known
 
+	settings      ownSettings
 	announcements announcements
 	backlog       backlog
 	fallbacks     fallbacks
@@ -119,6 +120,9 @@ func (m *mover) moveOneWay(ctx context.Context) (Result, error) {
 			return Result{}, errCopy // the relay says why, and a person may adopt the database at any time
 		}
 		a.news = m.announcements.read(a.relay)
+	}
+	if err := m.settings.check(ctx, m.db, m.name, a.relay.History); err != nil {
+		return Result{}, err
 	}
 	switch m.situation(a).way() {
 	case usual:
