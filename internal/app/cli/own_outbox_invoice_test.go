@@ -117,30 +117,31 @@ func TestRelayWithOlderSettingsLosesNothing(t *testing.T) {
 	s.invoicedAtTheMonthsEnd("a[{502}]")
 }
 
-// The items of last week are packed, and today's aren't. Then the sequence starts again.
+// The items of last week are packed, and today's aren't. Then the sequence starts again. The packed keys fill
+// a move's first batch, so no live item makes that batch compare its rows.
 func TestNewEventsUnderPackedKeysAreInvoiced(t *testing.T) {
 	pgtest.Long(t)
 	s := newOutboxPayer(t, completionsTable, billsColumns("", "output"))
-	s.complete(5)
-	s.db.Exec(t, `UPDATE public.outbox SET created_at = created_at - interval '7 days' WHERE id <= 4`)
+	s.complete(201)
+	s.db.Exec(t, `UPDATE public.outbox SET created_at = created_at - interval '7 days' WHERE id <= 200`)
 	s.run("run", "--once").wants(exitOK)
 	olditems.Backdate(t, s.db.Pool(), `(o.payload ->> 'timestamp')::timestamptz`)
 	s.db.Exec(t, `SET LOCAL session_replication_role = replica;
 		UPDATE weir.deliveries d SET first_attempt_at = o.inserted_at, accepted_at = o.inserted_at FROM weir.outbox o WHERE o.id = d.id`)
-	if n := olditems.Pack(t, s.db.Pool()); n != 4 {
-		t.Fatalf("packed %d items, want 4", n)
+	if n := olditems.Pack(t, s.db.Pool()); n != 200 {
+		t.Fatalf("packed %d items, want 200", n)
 	}
 
 	s.db.Exec(t, `TRUNCATE public.outbox RESTART IDENTITY`)
-	s.complete(6)
+	s.complete(202)
 	s.run("run", "--once")
-	s.has("6", pendingRowsSQL)
+	s.has("202", pendingRowsSQL)
 	s.run("subscriptions").wants(exitFindings, "key_version: 2")
 
 	configure(t, s.cli, billsColumns("key_version: 2", "output"))
 	s.run("migrate", "up").wants(exitOK)
 	s.run("run", "--once").wants(exitOK)
-	s.invoicedAtTheMonthsEnd("a[{1100}]")
+	s.invoicedAtTheMonthsEnd("a[{40300}]")
 }
 
 // Prisma's column has no zone. Read as UTC, Tokyo's present time would lie in the future, which Stripe refuses.
