@@ -39,7 +39,10 @@ func TestRecordUsage(t *testing.T) {
 		{`'t', 'm', 12345678901234567890.12345678901234567890, 'b', '2026-03-01Z', '{"region": "eu", "size": 1.0}', 'k'`, true},
 		{`'t', 'm', 12345678901234567890.1234567890123456789, 'b', '2026-03-01 01:00+01', '{"size": 1, "region": "eu"}', 'k'`, false},
 		{`'t', 'm', 'NaN', 'c'`, "23514"},
-		{`'t', 'm', NULL, 'd'`, true}, // 1, as in weir.usage
+		{`'t', 'm', NULL, 'd'`, true},
+		{`'t', 'm', NULL, 'd'`, false},
+		{`'t', 'm', 1, 'd'`, false}, // as earlier releases recorded it
+		{`'t', 'm', -1, 'd'`, "WE001"},
 		{`'t', 'm', 1, ''`, "23514"},
 		{`NULL, 'm'`, "23502"},
 	} {
@@ -50,7 +53,7 @@ func TestRecordUsage(t *testing.T) {
 			t.Errorf("%s: want %v, got %v, %v", tt.call, tt.want, got, err)
 		}
 	}
-	const want = `t m 1 {}; t m 1 {}; t m 1 {}; t m 2.50 {}; t m 2.5 {}; t m 12345678901234567890.12345678901234567890 {"size": 1.0, "region": "eu"} k`
+	const want = `t m 1 {}; t m 1 {}; t m 2.50 {}; t m 2.5 {}; t m 12345678901234567890.12345678901234567890 {"size": 1.0, "region": "eu"} k; t m {}`
 	if got := recorded(t, db); got != want {
 		t.Errorf("want %s\n got %s", want, got)
 	}

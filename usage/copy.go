@@ -70,6 +70,9 @@ func (e Event) row(now time.Time) []any {
 
 // numeric converts a valid value for the driver, which can't read exponents.
 func numeric(value string) pgtype.Numeric {
+	if value == Null {
+		return pgtype.Numeric{}
+	}
 	n, _ := parseNumber(value)
 	n = n.rounded()
 	digits, _ := new(big.Int).SetString(n.sign+n.whole+n.decimals, 10)

@@ -9,6 +9,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/strict"
 )
 
+// Null is the Value of an event that has no quantity, as NULL in SQL and null in JSON. It counts as 0, and weir status
+// says how many events had it. Meters that count events or keys still count such an event.
+const Null = "null"
+
 // Event is a piece of raw usage: one thing that happened. Its JSON form is a line of `weir usage import`.
 type Event struct {
 	// TenantKey is the producer's name for its customer. 1 to 255 bytes.
@@ -16,7 +20,8 @@ type Event struct {
 	// Meter says what is measured, such as "api_requests". 1 to 100 bytes.
 	Meter string `json:"meter"`
 	// Value is how much was used: a decimal number such as "12.5", with up to 30 digits before the point. weir rounds
-	// it to 20 decimals. It is text since a float64 loses digits. A negative value takes usage back. "" is 1.
+	// it to 20 decimals. It is text since a float64 loses digits. A negative value takes usage back. "" is 1. See
+	// also Null.
 	Value string `json:"value,omitempty"`
 	// At is when it happened. The zero time is the start of the transaction.
 	At time.Time `json:"at,omitzero"`
@@ -75,12 +80,11 @@ func (t *tenant) UnmarshalJSON(text []byte) error {
 }
 
 // amount reads a number or a string, with every digit. An empty one is a mistake of the producer's: it doesn't count 1,
-// as a missing one does.
+// as a missing one does. null becomes Null.
 type amount string
 
 func (a *amount) UnmarshalJSON(text []byte) error {
-	switch string(text) {
-	case `""`, "null":
+	if string(text) == `""` {
 		return &FieldError{"value", "is empty: write a number, or leave value out to count 1"}
 	}
 	if text[0] == '"' {

@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -19,7 +20,7 @@ const (
 	// insertSQL records events without IDs. It returns no rows, since each counts.
 	insertSQL = `
 INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
-SELECT tenant_key, meter, coalesce(round(value, least(scale(value), 20)), 1), coalesce(at, now()),
+SELECT tenant_key, meter, round(value, least(scale(value), 20)), coalesce(at, now()),
        coalesce(dimensions, '{}'), key
   FROM json_to_recordset($1::text::json) AS e (
        tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text)`
@@ -49,6 +50,15 @@ func RecordSQL(ctx context.Context, tx *sql.Tx, events ...Event) (int, error) {
 type line struct {
 	N int `json:"n"`
 	Event
+	Value *string `json:"value"` // nil is NULL
+}
+
+func lineOf(n int, e Event) line {
+	l := line{N: n, Event: e}
+	if e.Value != Null {
+		l.Value = new(cmp.Or(e.Value, "1"))
+	}
+	return l
 }
 
 func record(events []Event, run anytx.Runner) (int, error) {
@@ -62,7 +72,7 @@ func record(events []Event, run anytx.Runner) (int, error) {
 			return 0, fmt.Errorf("record usage: event %d: %w", n, err)
 		}
 		e.At = exact(e.At)
-		lines[n] = line{n, e}
+		lines[n] = lineOf(n, e)
 		if e.ID != "" {
 			query = recordSQL
 		}

@@ -52,7 +52,7 @@ func storable(text string) bool { return utf8.ValidString(text) && !strings.Cont
 func checkValue(value string) string {
 	n, ok := parseNumber(value)
 	switch {
-	case value == "":
+	case value == "", value == Null:
 		return ""
 	case !ok:
 		return fmt.Sprintf("is %.40q: need a decimal number such as 12.5", value)

@@ -94,7 +94,7 @@ func TestEventFromJSON(t *testing.T) {
 		`{"dimensions":[]}`:                                               `dimensions is not an object`,
 		`{"tenat_key":"t"}`:                                               `tenat_key is not a known key`,
 		`{"key":null,"at":null}`:                                          Event{},
-		`{"value":null}`:                                                  `value is empty`,
+		`{"value":null}`:                                                  Event{Value: Null},
 		`{"value":""}`:                                                    `value is empty`,
 		`{"value":"1","VALUE":"2"}`:                                       `the key "VALUE" is not a known key`,
 		`{"value":"1","value":"2"}`:                                       `value is there twice`,

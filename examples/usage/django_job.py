@@ -11,7 +11,7 @@ def finish(account_id, job_id, usage):
         Job.objects.filter(id=job_id).update(done=True)
         for kind in ("input", "output", "cached"):
             if not usage.get(kind):
-                continue  # a value of NULL would count as 1
+                continue  # no usage needs no event
             cursor.execute(
                 "SELECT weir.record_usage(%s, %s, %s::numeric, event_id => %s, at => %s, source => 'jobs')",
                 [str(account_id), f"{usage['model']}_{kind}", usage[kind], f"{job_id}/{kind}", usage["at"]])

@@ -10,7 +10,7 @@ async function finish(pool, accountId, id, usage) {
     await client.query("BEGIN")
     await client.query("UPDATE jobs SET done = true WHERE id = $1", [id])
     for (const kind of ["input", "output", "cached"]) {
-      if (!usage[kind]) continue // a value of NULL would count as 1
+      if (!usage[kind]) continue // no usage needs no event
       await client.query(
         "SELECT weir.record_usage($1, $2, $3::numeric, event_id => $4, at => $5, source => 'jobs')",
         [String(accountId), `${usage.model}_${kind}`, usage[kind], `${id}/${kind}`, usage.at])

@@ -7,7 +7,7 @@ async function finish(prisma, accountId, id, usage) {
   await prisma.$transaction(async (tx) => {
     await tx.job.update({ where: { id }, data: { done: true } })
     for (const kind of ["input", "output", "cached"]) {
-      if (!usage[kind]) continue // a value of NULL would count as 1
+      if (!usage[kind]) continue // no usage needs no event
       await tx.$queryRaw`
         SELECT weir.record_usage(${String(accountId)}, ${usage.model + "_" + kind}, ${usage[kind]}::numeric,
                                  event_id => ${id + "/" + kind}, at => ${at}::text::timestamptz, source => 'jobs')`

@@ -7,7 +7,7 @@ async function finish(db, accountId, id, usage) {
   await db.transaction(async (tx) => {
     await tx.orm.public.Job.where({ id }).updateFirst({ done: true })
     for (const kind of ["input", "output", "cached"]) {
-      if (!usage[kind]) continue // a value of NULL would count as 1
+      if (!usage[kind]) continue // no usage needs no event
       const record = tx.raw.sql`
         SELECT weir.record_usage(${String(accountId)}, ${usage.model + "_" + kind}, ${String(usage[kind])}::numeric,
                                  event_id => ${id + "/" + kind}, at => ${at}::text::timestamptz, source => 'jobs')`

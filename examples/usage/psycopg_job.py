@@ -10,7 +10,7 @@ def finish(conn, account_id, job_id, usage):
         conn.execute("UPDATE jobs SET done = true WHERE id = %s", [job_id])
         for kind in ("input", "output", "cached"):
             if not usage.get(kind):
-                continue  # a value of NULL would count as 1
+                continue  # no usage needs no event
             conn.execute(
                 "SELECT weir.record_usage(%s, %s, %s::numeric, event_id => %s, at => %s, source => 'jobs')",
                 [str(account_id), f"{usage['model']}_{kind}", usage[kind], f"{job_id}/{kind}", usage["at"]])

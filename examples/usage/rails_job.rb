@@ -8,7 +8,7 @@ def finish(account_id, id, usage)
   Job.transaction do
     Job.where(id: id).update_all(done: true)
     %w[input output cached].each do |kind|
-      next if [nil, 0].include?(usage[kind]) # a value of NULL would count as 1
+      next if [nil, 0].include?(usage[kind]) # no usage needs no event
       Job.connection.execute(Job.sanitize_sql([
         "SELECT weir.record_usage(?, ?, ?::numeric, event_id => ?, at => ?, source => 'jobs')",
         account_id.to_s, "#{usage.fetch("model")}_#{kind}", usage[kind], "#{id}/#{kind}", usage.fetch("at")]))

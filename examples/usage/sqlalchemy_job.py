@@ -15,7 +15,7 @@ def finish(session, account_id, job_id, usage):
         session.query(Job).filter_by(id=job_id).update({"done": True})
         for kind in ("input", "output", "cached"):
             if not usage.get(kind):
-                continue  # a value of NULL would count as 1
+                continue  # no usage needs no event
             session.execute(RECORD, {"tenant": str(account_id), "meter": f"{usage['model']}_{kind}",
                                      "value": usage[kind], "id": f"{job_id}/{kind}", "at": usage["at"]})
         session.commit()

@@ -60,14 +60,13 @@ DECLARE
     forgotten timestamptz;
     old       record;
 BEGIN
-    value := coalesce(value, 1);
     dimensions := coalesce(dimensions, '{}');
     source := coalesce(source, '');
     IF event_id IS NULL THEN
         INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES (tenant, meter, value, coalesce(at, now()), dimensions, key);
         RETURN true;
     END IF;
-    digest := hash_record_extended(ROW (meter, value, at, dimensions, key), 0);
+    digest := hash_record_extended(ROW (meter, coalesce(value, 1), at, dimensions, key), 0); -- see weir.record_events
     INSERT INTO weir_citus.events VALUES (tenant_key, source, event_id, digest, happened) ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
         EXECUTE 'SELECT content <> $3' || own || 'source = $1 AND event_id = $2' INTO differs USING source, event_id, digest;

@@ -66,6 +66,7 @@ var (
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},
+			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "nulls"},
 		},
 	)
 	// commandNeeds are used only by single commands. A relay's role need not have them.

@@ -31,6 +31,8 @@ var (
 		Title: "Keys have levels in two series"})
 	strayCustomers = ofUsage.Declare(problem.Kind{Code: "usage.unknown_lane", Severity: problem.Ticket,
 		Title: "Customers are in an unknown lane"})
+	nullValues = ofUsage.Declare(problem.Kind{Code: "usage.null_values", Severity: problem.Note,
+		Title: "Rows with the value NULL bill nothing"})
 	MeterQuestion = ofMeters.Declare(problem.Kind{Code: "meters.question", Severity: problem.Ticket, Money: true,
 		Title: "A meter's settings would bill it wrongly"})
 	MetersDiffer = ofMeters.Declare(problem.Kind{Code: "meters.differ", Severity: problem.Ticket,

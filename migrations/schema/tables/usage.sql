@@ -7,7 +7,7 @@
 CREATE TABLE weir.usage (
     tenant_key  text COLLATE "C" NOT NULL,                                   -- the producer's name for its customer
     meter       text COLLATE "C" NOT NULL,                                   -- what is measured: weir.meters.meter
-    value       numeric NOT NULL DEFAULT 1,
+    value       numeric DEFAULT 1,                                           -- NULL counts as 0: the sum of no rows is NULL
     at          timestamptz NOT NULL DEFAULT now(),                          -- when it happened
     dimensions  jsonb NOT NULL DEFAULT '{}'::jsonb,                          -- what a price may depend on: region, model, …
     key         text COLLATE "C",                                            -- what a meter of unique things counts

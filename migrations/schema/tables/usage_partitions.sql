@@ -13,6 +13,7 @@ CREATE TABLE weir.usage_partitions (
     proof      jsonb,                                                        -- how far the steps have got, and what they have found: {file, page, newest, meters}
     drift      text,                                                         -- how its rows differ from what was counted,
     drift_at   timestamptz,                                                  -- and when that was last seen
+    nulls      jsonb NOT NULL DEFAULT '{}'::jsonb,                           -- the counted rows whose value is NULL: {meter: {rows, first, last}}
 
     CONSTRAINT usage_partitions_pkey PRIMARY KEY (name),
     CONSTRAINT usage_partitions_emptied_check CHECK (emptied_at IS NULL OR newest IS NOT NULL),

@@ -114,6 +114,8 @@ func (m *Meter) pick(text []byte) (f fields, err error) {
 func (m *Meter) quantity(data map[string]json.RawMessage) (fields, error) {
 	path := strings.TrimPrefix(m.ValueField, "$.")
 	switch value := lookUp(data, path); {
+	case value == nil && m.Aggregate != "unique" && isNull(data, path):
+		return fields{Value: json.RawMessage("null")}, nil
 	case value == nil || string(value) == `""`:
 		return fields{}, fmt.Errorf("data.%s is missing or empty: it is the meter's value_field. "+
 			"If events may lack it, give the meter filter: [%[1]s!=]", path)
@@ -137,6 +139,13 @@ func lookUp(object map[string]json.RawMessage, path string) json.RawMessage {
 		return nil
 	}
 	return lookUp(inner, rest)
+}
+
+// isNull reports whether the value at such a path is an explicit null.
+func isNull(object map[string]json.RawMessage, path string) bool {
+	first, rest, deeper := strings.Cut(path, ".")
+	var inner map[string]json.RawMessage
+	return string(object[path]) == "null" || deeper && json.Unmarshal(object[first], &inner) == nil && isNull(inner, rest)
 }
 
 var (

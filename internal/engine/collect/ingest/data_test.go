@@ -23,7 +23,9 @@ func TestValueField(t *testing.T) {
 		{"count", "", `{"value":-1,"dimensions":{"model":"large"}}`, "-1|map[model:large]|"},
 
 		{"sum", "tokens", `{"value":3}`, "data.tokens is missing"},
-		{"sum", "tokens", `{"tokens":null}`, "data.tokens is missing"},
+		{"sum", "tokens", `{"tokens":null}`, "null|map[]|"},
+		{"sum", "$.usage.input", `{"usage":{"input":null}}`, "null|map[]|"},
+		{"unique", "user", `{"user":null}`, "data.user is missing"},
 		{"sum", "tokens", `null`, "data.tokens is missing"},
 		{"sum", "a.b", `{"a":7}`, "data.a.b is missing"},
 		{"sum", "tokens", `{"tokens":true}`, "need a decimal number"},

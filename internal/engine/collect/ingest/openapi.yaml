@@ -141,7 +141,10 @@ components:
       description: Other fields are only for a meter that has a value_field, or counts events.
       additionalProperties: true
       properties:
-        value: {description: Defaults to 1. A string is exact., oneOf: [{type: string}, {type: number}]}
+        value:
+          description: Defaults to 1, while null counts as 0. A string is exact.
+          nullable: true
+          oneOf: [{type: string}, {type: number}]
         dimensions: {type: object, additionalProperties: true}
         key: {type: string, description: What a unique meter counts or a level belongs to.}
     Decimal: {type: string, pattern: '^-?[0-9]+(\.[0-9]+)?$', description: An exact number.}

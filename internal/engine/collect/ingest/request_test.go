@@ -133,7 +133,7 @@ func TestRequests(t *testing.T) {
 		"value twice in base64": {structuredType, "", event("a", `,"data_base64":"eyJ2YWx1ZSI6MSwidmFsdWUiOjJ9"`), 400, "value is there twice"},
 		"dimension twice":       {structuredType, "", event("a", `,"data":{"dimensions":{"a":"1","a":"2"}}`), 400, "a is there twice"},
 		"empty value":           {structuredType, "", event("a", `,"data":{"value":""}`), 400, "value is empty"},
-		"null value":            {structuredType, "", event("a", `,"data":{"value":null}`), 400, "value is empty"},
+		"null value":            {structuredType, "", event("a", `,"data":{"value":null}`), 204, "t m {}"},
 		"one of them in a batch": {batch, "", "[" + event("a") + "," + event("b", `,"data":{"value":1,"value":2}`) + "]", 400,
 			`"refused":[{"index":1,"id":"b","error":"value is there twice: keep one"}]`},
 

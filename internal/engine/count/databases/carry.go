@@ -37,7 +37,7 @@ const (
 	eventsOutSQL = `
 SELECT to_jsonb(e)::text
   FROM weir.usage_events e
- WHERE e.content IN (SELECT hash_record_extended(ROW (tenant_key, meter, value, given, dimensions, key), 0)
+ WHERE e.content IN (SELECT hash_record_extended(ROW (tenant_key, meter, coalesce(value, 1), given, dimensions, key), 0)
                        FROM weir.usage, LATERAL (VALUES (at), (NULL)) t (given)
                       WHERE tenant_key = $1)`
 	eventsInSQL = `INSERT INTO weir.usage_events SELECT * FROM jsonb_populate_recordset(NULL::weir.usage_events, $1::text::jsonb) ON CONFLICT DO NOTHING`

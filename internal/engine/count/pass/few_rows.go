@@ -26,9 +26,10 @@ SELECT count(*) <= %[3]d,
 
 // copiedRowsSQL has the columns of store.RowsSQL that a fold reads.
 const copiedRowsSQL = `
-    SELECT part, tenant_key COLLATE "C", meter COLLATE "C", value, at, dimensions, key COLLATE "C", recorded
+    SELECT part, tenant_key COLLATE "C", meter COLLATE "C", value, at, dimensions, key COLLATE "C", recorded, is_null
       FROM json_to_recordset(current_setting('weir.rows')::json)
-        AS r (part oid, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text, recorded numeric)`
+        AS r (part oid, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text, recorded numeric,
+              is_null boolean)`
 
 const copiedCountedAtSQL = `now() - nullif(current_setting('weir.counted_ago'), '')::interval`
 

@@ -94,7 +94,7 @@ func FoldAgain(ctx context.Context, tx pgx.Tx, source, condition string) error {
 	}
 	values := g.variables()
 	values["source"] = "$1::text"
-	values["rows"] = `SELECT NULL::oid AS part, tenant_key, meter, value, at, dimensions, key, recorded FROM (` +
+	values["rows"] = `SELECT NULL::oid AS part, tenant_key, meter, value, at, dimensions, key, recorded, is_null FROM (` +
 		store.RowsSQL(source, store.CountedSQL+" AND "+condition) + `) r`
 	_, err := tx.Exec(ctx, statement("fold", values), source)
 	return err

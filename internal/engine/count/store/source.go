@@ -41,7 +41,8 @@ const attachedSQL = `
            CASE WHEN sound THEN at ELSE now() END AS at,
            CASE WHEN sound THEN dimensions ELSE '{}' END AS dimensions,
            CASE WHEN sound THEN key END COLLATE "C" AS key,
-           xact::text::numeric * 1e25 + n AS recorded
+           xact::text::numeric * 1e25 + n AS recorded,
+           false AS is_null
       FROM (SELECT tenant_key, meter, value, at, coalesce(dimensions, '{}') AS dimensions, key,
                    xact, row_number() OVER () AS n,
                    (octet_length(tenant_key) BETWEEN 1 AND 255
@@ -54,12 +55,13 @@ const attachedSQL = `
              WHERE %[2]s
             OFFSET 0) r`
 
-// ownSQL is the rows of weir.usage that meet the condition after it. A published row is stored unrounded.
+// ownSQL is the rows of weir.usage that meet the condition after it. A published row is stored unrounded. A value
+// of NULL counts as 0.
 const ownSQL = `
-    SELECT tableoid AS part, tenant_key, meter, CASE WHEN scale(value) > 20 THEN round(value, 20) ELSE value END AS value,
+    SELECT tableoid AS part, tenant_key, meter, CASE WHEN scale(value) > 20 THEN round(value, 20) ELSE coalesce(value, 0) END AS value,
            xact::text::numeric * 1e25 + cmin::text::numeric * 1e15
            + ('x' || encode(tidsend(ctid), 'hex'))::bit(48)::bigint AS recorded,
-           at, dimensions, key FROM weir.usage WHERE `
+           value IS NULL AS is_null, at, dimensions, key FROM weir.usage WHERE `
 
 // RowsSQL returns a query of a source's rows that meet a condition on xact. The column recorded orders them by
 // transaction, statement and place in the table. A view shows no statements, so there the order of the scan decides.

@@ -29,7 +29,7 @@ BEGIN
     INSERT INTO weir.usage_partitions (name, lo, hi, newest, emptied_at, rows, value, meters)
     SELECT 'copied_' || known.cut, '1', '2', copied_at, clock_timestamp(), coalesce(sum(rows), 0), coalesce(sum(value), 0),
            coalesce(jsonb_object_agg(meter, jsonb_build_object('rows', rows, 'value', value)), '{}')
-      FROM (SELECT meter, count(*) AS rows, sum(round(value, least(scale(value), 20))) AS value
+      FROM (SELECT meter, count(*) AS rows, coalesce(sum(round(value, least(scale(value), 20))), 0) AS value
               FROM weir.usage
              WHERE inserted_at < copied_at AND pg_visible_in_snapshot(xact, known.snapshot)
              GROUP BY meter) m

@@ -34,7 +34,8 @@ BEGIN
           FROM (SELECT *
                   FROM (SELECT * FROM weir.usage WHERE xact >= first_xact AND (xact <= upto OR upto IS NULL)
                          ORDER BY xact DESC LIMIT 10 * most_rows) latest
-                 WHERE meter = m.meter AND value > 0 AND inserted_at >= since AND tenant_key <> ALL (coalesce(held, '{}'))
+                 WHERE meter = m.meter AND coalesce(value > 0, m.aggregate = 'count') AND inserted_at >= since
+                   AND tenant_key <> ALL (coalesce(held, '{}'))
                  LIMIT most_rows) u
          WHERE NOT has_cutovers OR weir.bills(u.tenant_key, u.meter, u.at)
     ), customers AS (
@@ -43,7 +44,7 @@ BEGIN
           FROM raw
          GROUP BY customer
     ), events AS MATERIALIZED (
-        SELECT CASE WHEN split_part(key, ':', 1) = ANY (tables) THEN 2 ELSE 3 END AS way, n, tenant_key, value, at, dimensions, customer,
+        SELECT CASE WHEN split_part(key, ':', 1) = ANY (tables) THEN 2 ELSE 3 END AS way, n, tenant_key, coalesce(value, 1) AS value, at, dimensions, customer,
                CASE m.aggregate WHEN 'count' THEN 1 ELSE value END AS quantity, inserted_at, xact::xid::text AS xid
           FROM raw
          UNION ALL

@@ -32,7 +32,7 @@ BEGIN
             SELECT greatest(max(newest), ($1 ->> 'newest')::timestamptz) AS newest,
                    coalesce(jsonb_object_agg(meter, jsonb_build_object('rows', rows, 'value', value)), '{}') AS meters
               FROM (SELECT meter, sum(rows) AS rows, sum(value) AS value, max(newest) AS newest
-                      FROM (SELECT meter, count(*) AS rows, sum(round(value, least(scale(value), 20))) AS value, max(inserted_at) AS newest
+                      FROM (SELECT meter, count(*) AS rows, coalesce(sum(round(value, least(scale(value), 20))), 0) AS value, max(inserted_at) AS newest
                               FROM %s
                              WHERE ctid >= '(%s,0)' AND ctid < '(%s,0)'
                              GROUP BY meter

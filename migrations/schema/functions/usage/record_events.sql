@@ -2,6 +2,9 @@
 -- It returns those that it didn't record, and why: 'existing', 'different' (another event has this id), or 'forgotten'
 -- (it happened so long ago that weir can't tell whether it is recorded).
 --
+-- A missing value is 1, and null stays NULL. The two have the same content: earlier releases recorded NULL as 1, and the
+-- repeat of such an event must not fail.
+--
 -- An event without a time is remembered for ever: if it comes again after a year, nothing else tells that it isn't new.
 --
 -- Retention moves the limit of age before it removes an id, and the limit is read again after an id is added. So an id
@@ -24,15 +27,17 @@ BEGIN
     SELECT since INTO STRICT complete FROM weir.usage_memory;
 
     WITH given AS MATERIALIZED (
-        SELECT *, hash_record_extended(ROW (tenant_key, meter, value, at, dimensions, key), 0) AS content,
+        SELECT *, hash_record_extended(ROW (tenant_key, meter, coalesce(value, 1), at, dimensions, key), 0) AS content,
                row_number() OVER (PARTITION BY source, event_id ORDER BY n) = 1 AS first
           FROM (SELECT n, coalesce(source, '') AS source, event_id, tenant_key, meter,
-                       coalesce(round(value, least(scale(value), 20)), 1) AS value, at, coalesce(dimensions, '{}') AS dimensions, key
-                  FROM jsonb_to_recordset(events) AS e (
-                       n integer, source text, event_id text, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text)) e
+                       CASE WHEN whole ? 'value' THEN round(value, least(scale(value), 20)) ELSE 1 END AS value,
+                       at, coalesce(dimensions, '{}') AS dimensions, key
+                  FROM ROWS FROM (jsonb_array_elements(events), jsonb_to_recordset(events) AS (
+                       n integer, source text, event_id text, tenant_key text, meter text, value numeric, at timestamptz, dimensions jsonb, key text))
+                       e (whole)) e
     ), added AS (
         INSERT INTO weir.usage_events (source, event_id, content, at, negative)
-        SELECT source, event_id, content, CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END, value < 0
+        SELECT source, event_id, content, CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END, (value < 0) IS TRUE
           FROM given
          WHERE event_id IS NOT NULL
            AND first
@@ -54,7 +59,7 @@ BEGIN
          ORDER BY n -- of two last values with one time, the later holds
     )
     SELECT array_agg(n) AS n, array_agg(source) AS source, array_agg(event_id) AS event_id, array_agg(content) AS content,
-           array_agg(value < 0) AS negative, array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old
+           array_agg((value < 0) IS TRUE) AS negative, array_agg(place) FILTER (WHERE place IS NOT NULL) AS too_old
       INTO rest
       FROM judged
      WHERE NOT fresh;

@@ -6,7 +6,6 @@ CREATE OR REPLACE FUNCTION weir.record_row()
 AS $function$
 BEGIN
     NEW.source := coalesce(NEW.source, '');
-    NEW.value := coalesce(NEW.value, 1);
     NEW.dimensions := coalesce(NEW.dimensions, '{}');
     PERFORM weir.record_usage(NEW.tenant_key, NEW.meter, NEW.value, NEW.event_id, NEW.at, NEW.dimensions, NEW.key, NEW.source);
     NEW.at := coalesce(NEW.at, now());

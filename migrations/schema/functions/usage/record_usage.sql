@@ -16,7 +16,7 @@ DECLARE
     added   tid;
     refused text;
 BEGIN
-    value := coalesce(round(value, least(scale(value), 20)), 1);
+    value := round(value, least(scale(value), 20));
     dimensions := coalesce(nullif(dimensions, 'null'), '{}');
     IF event_id IS NOT NULL AND at IS NOT NULL THEN
         SELECT record_usage.at >= m.since INTO STRICT recent FROM weir.usage_memory m;
@@ -25,8 +25,8 @@ BEGIN
         INSERT INTO weir.usage_events (source, event_id, content, at, negative)
         VALUES (coalesce(source, ''), event_id,
                 -- The caller's collation must not change the hash.
-                hash_record_extended(ROW (tenant_key COLLATE "C", meter COLLATE "C", value, at, dimensions, key COLLATE "C"), 0),
-                CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END, value < 0)
+                hash_record_extended(ROW (tenant_key COLLATE "C", meter COLLATE "C", coalesce(value, 1), at, dimensions, key COLLATE "C"), 0),
+                CASE WHEN at IS NULL THEN 'infinity' ELSE greatest(at, now()) END, (value < 0) IS TRUE)
             ON CONFLICT DO NOTHING
         RETURNING ctid INTO added;
     END IF;

@@ -16,7 +16,7 @@ BEGIN
     SELECT sum(rows) AS rows, sum(value) AS value, max(newest) AS newest, max(xact) AS xact,
            jsonb_object_agg(meter, jsonb_build_object('rows', rows, 'value', value)) AS meters
       INTO found
-      FROM (SELECT meter, count(*) AS rows, sum(round(value, least(scale(value), 20))) AS value, max(inserted_at) AS newest, max(xact) AS xact
+      FROM (SELECT meter, count(*) AS rows, coalesce(sum(round(value, least(scale(value), 20))), 0) AS value, max(inserted_at) AS newest, max(xact) AS xact
               FROM weir.usage_default GROUP BY meter) m;
     IF (found.xact < counted AND found.newest < clock_timestamp() - keep) IS NOT TRUE THEN
         RETURN false;

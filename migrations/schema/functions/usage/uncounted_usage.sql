@@ -16,7 +16,8 @@ DECLARE
                        max(value) AS max, (max(place))[2] AS recorded, (max(place || value))[3] AS last
                   FROM (SELECT at, round(value, least(scale(value), 20)) AS value, CASE WHEN $4 NOT IN ('sum', 'count') THEN dimensions END AS dimensions,
                                CASE WHEN $4 IN ('unique', 'time_weighted') THEN key END COLLATE "C" AS key, place
-                          FROM (SELECT value, at, dimensions, key, CASE WHEN $4 IN ('last', 'time_weighted') THEN -- as a pass orders them
+                          FROM (SELECT CASE WHEN $5 THEN coalesce(value, 0) ELSE value END AS value, at, dimensions, key,
+                                       CASE WHEN $4 IN ('last', 'time_weighted') THEN -- as a pass orders them
                                        ARRAY[extract(epoch FROM at), xact::text::numeric * 1e25 + row_number() OVER (%s)] END AS place
                                   FROM weir.%I WHERE (%s) AND tenant_key = $1 COLLATE "C" AND meter = $2 COLLATE "C" OFFSET 0) r
                          WHERE at <@ $3 AND abs(value) < 1e30 AND (key IS NULL OR octet_length(key) <= 255)
@@ -58,7 +59,8 @@ BEGIN
         END IF;
         CONTINUE WHEN recent = 'false';
         BEGIN
-            EXECUTE format(query, source.sorted, source.relation, recent) INTO part USING tenant, meter_name, during, aggregate;
+            EXECUTE format(query, source.sorted, source.relation, recent) INTO part
+              USING tenant, meter_name, during, aggregate, source.relation = 'usage';
             groups := groups || part;
         EXCEPTION WHEN data_exception THEN -- an attached table's view fails for a row, whose transaction waits
             BEGIN
@@ -69,7 +71,8 @@ BEGIN
             END;
             FOREACH id IN ARRAY ids LOOP
                 BEGIN
-                    EXECUTE format(query, source.sorted, source.relation, format('xact = %L', id)) INTO part USING tenant, meter_name, during, aggregate;
+                    EXECUTE format(query, source.sorted, source.relation, format('xact = %L', id)) INTO part
+                      USING tenant, meter_name, during, aggregate, source.relation = 'usage';
                     groups := groups || part;
                 EXCEPTION WHEN data_exception THEN
                     NULL;

@@ -9,7 +9,7 @@
 -- So does all usage for which aside holds (aside.go). With any_summed, the setting weir.summed has the groups of further
 -- rows, summed_rows: sum.go has made them with group.sql. No row has committed before counted_at, if that is known.
 \set source '''usage'''
-\set rows 'SELECT tableoid AS part, *, 0 AS recorded FROM weir.usage'
+\set rows 'SELECT tableoid AS part, *, 0 AS recorded, false AS is_null FROM weir.usage'
 \set width '''1 hour'''
 \set dimensions r.dimensions
 \set keys r.key
@@ -42,7 +42,7 @@ WITH rows AS NOT MATERIALIZED (
     SELECT *
       FROM json_to_recordset(CASE WHEN :any_summed THEN current_setting('weir.summed')::json END)
         AS s (part oid, tenant_key text, meter text, from_at timestamptz, dimensions jsonb, key text, rows bigint, value numeric,
-              count bigint, max numeric, last numeric[], first_at timestamptz, last_at timestamptz)
+              count bigint, max numeric, last numeric[], first_at timestamptz, last_at timestamptz, nulls bigint)
      WHERE :any_summed
 ), bounded_groups AS MATERIALIZED (
     SELECT piece.*, bounds.*
@@ -82,10 +82,15 @@ written_windows AS (:add_to_windows),
 partitions AS (
     UPDATE weir.usage_partitions p
        SET rows = p.rows + counted.rows,
-           value = p.value + counted.value
-      FROM (SELECT c.relname, sum(rows) AS rows, sum(value) AS value
+           value = p.value + counted.value,
+           nulls = p.nulls || (
+               SELECT coalesce(jsonb_object_agg(meter, jsonb_build_object(
+                          'rows', rows + coalesce((p.nulls -> meter ->> 'rows')::bigint, 0),
+                          'first', coalesce(p.nulls -> meter -> 'first', to_jsonb(now())), 'last', now())), '{}')
+                 FROM (SELECT meter, sum(g.nulls) AS rows FROM bounded_groups g WHERE g.nulls > 0 AND g.part = counted.oid GROUP BY 1) of_meter)
+      FROM (SELECT c.oid, c.relname, sum(rows) AS rows, sum(value) AS value
               FROM bounded_groups JOIN pg_class c ON c.oid = part
-             GROUP BY 1) counted
+             GROUP BY 1, 2) counted
      WHERE p.name = counted.relname
  RETURNING counted.rows
 )

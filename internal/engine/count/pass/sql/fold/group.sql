@@ -11,6 +11,7 @@ SELECT r.part, r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z') AS f
        CASE WHEN :any_maxima THEN max(r.value) FILTER (WHERE :maxima) END AS max,
        CASE WHEN :any_lasts THEN max(ARRAY[extract(epoch FROM r.at), r.recorded, r.value]) FILTER (WHERE :lasts) END AS last,
        min(r.at) AS first_at,
-       max(r.at) AS last_at
+       max(r.at) AS last_at,
+       count(*) FILTER (WHERE r.is_null) AS nulls
   FROM rows r
  GROUP BY :grouped_by
