@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +18,12 @@ import (
 func recorded(t *testing.T, db *pgtest.DB) string {
 	t.Helper()
 	return one[string](t, db, `SELECT coalesce(string_agg(concat_ws(' ', tenant_key, meter, value, dimensions, key), '; ' ORDER BY value, tenant_key), '') FROM weir.usage`)
+}
+
+// waiting lists the ids of the old events that wait for a person.
+func waiting(t *testing.T, db *pgtest.DB) string {
+	t.Helper()
+	return one[string](t, db, `SELECT concat(string_agg(data ->> 'event_id', ' ' ORDER BY id)) FROM weir.waiting_usage`)
 }
 
 func TestRecordUsage(t *testing.T) {
@@ -92,17 +97,64 @@ func TestRecordEvents(t *testing.T) {
 		{"n": 6, "tenant_key": "t", "meter": "m", "value": 4, "event_id": "old", "at": "2026-01-31T23:59:59Z"},
 		{"n": 7, "tenant_key": "t", "meter": "m", "value": 5, "event_id": "late", "at": "2026-02-01T00:00:00Z"},
 		{"n": 8, "tenant_key": "t", "meter": "m", "value": 6, "at": "2026-01-31T23:59:59Z"}]')`)
-	if want := "1existing 2different 4existing 5different 6forgotten"; got != want {
+	if want := "1existing 2different 4existing 5different"; got != want {
 		t.Errorf("want %s, got %s", want, got)
 	}
 	if got, want := recorded(t, db), "t m 0.1 {}; t m 2 {}; t m 5 {}; t m 6 {}; t m 7 {}"; got != want {
 		t.Errorf("want %s, got %s", want, got)
 	}
-	if pg := refusal(t, db, `SELECT weir.record_usage('t', 'm', 1, 'older', '2025-01-01')`); pg == nil || pg.Code != "WE002" || !strings.Contains(pg.Hint, "without an event_id") {
-		t.Errorf("want what to do about a forgotten event, got %+v", pg)
+	if got := waiting(t, db); got != "old" {
+		t.Errorf("want the old event to wait, got %q", got)
 	}
 	if got := one[int](t, db, `SELECT count(*) FROM weir.record_events('[]')`); got != 0 {
 		t.Errorf("want nothing of nothing, got %d", got)
+	}
+}
+
+// An old event waits unless weir knows that it isn't a repeat.
+func TestOldEventWaitsOnlyIfItMayBeARepeat(t *testing.T) {
+	const (
+		hour   = `date_trunc('hour', now() - interval '9 days', 'UTC')`
+		usual  = `'t', 'm', 5, 'e', ` + hour + ` + '30 min'`
+		window = `INSERT INTO weir.windows (source, tenant_key, meter, from_at, dimensions, to_at, aggregate, rows, value, total, last_at)
+			SELECT 'usage', '%s', 'm', at, '{}', at + '1 hour', 'sum', 1, 5, 5, at FROM (SELECT ` + hour + ` + '%s') h (at);`
+	)
+	used := fmt.Sprintf(window, "t", "0")
+	db := pgtest.Migrated(t)
+	db.Exec(t, `UPDATE weir.usage_memory SET since = now() - interval '7 days'`)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'sum', 'test')`)
+	tx := session(t, db, "READ COMMITTED")
+	for name, c := range map[string]struct{ before, call, want string }{
+		"no usage": {``, usual, "recorded"},
+		"usage of other hours and tenants": {
+			fmt.Sprintf(window, "t", "-1 hour") + fmt.Sprintf(window, "t", "1 hour") + fmt.Sprintf(window, "u", "0"), usual, "recorded"},
+		"a new uncounted row":  {`INSERT INTO weir.usage (tenant_key, meter) VALUES ('u', 'm')`, usual, "recorded"},
+		"no quantity":          {used, `'t', 'm', NULL, 'e', ` + hour, "recorded"},
+		"usage in its hour":    {used, usual, "waits 5"},
+		"a count":              {used + `UPDATE weir.meters SET aggregate = 'count'`, usual, "waits 1"},
+		"a level":              {`UPDATE weir.meters SET aggregate = 'last'`, usual, "waits 5"},
+		"windows may be gone":  {``, `'t', 'm', 5, 'e', now() - interval '40 days'`, "waits 5"},
+		"several databases":    {`UPDATE weir.cursors SET checked_as = 'a'`, usual, "waits 5"},
+		"an old uncounted row": {`INSERT INTO weir.usage (tenant_key, meter, inserted_at) VALUES ('u', 'm', ` + hour + `)`, usual, "waits 5"},
+		"usage without a meter": {`INSERT INTO weir.strays VALUES ('usage', 't', 'm', ` + hour + `, '{}', '', now(), 1, 5, 1, 5, 5, now())`,
+			usual, "waits 5"},
+		"written-off usage": {`INSERT INTO weir.written_off_strays VALUES ('t', 'm', ` + hour + `, 1, 5, now())`, usual, "waits 5"},
+		"an invalid value":  {used, `'t', 'm', 'NaN', 'e', ` + hour, "23514"},
+	} {
+		var got string
+		_, err := tx.Exec(t.Context(), c.before+`; SELECT weir.record_usage(`+c.call+`), weir.record_usage(`+c.call+`)`)
+		if pg, refused := errors.AsType[*pgconn.PgError](err); refused {
+			got, err = pg.Code, nil
+		} else if err == nil {
+			err = tx.QueryRow(t.Context(), `SELECT concat((SELECT 'recorded' FROM weir.usage WHERE tenant_key = 't'),
+				(SELECT 'waits ' || (usage ->> 'value') FROM weir.waiting_usage))`).Scan(&got)
+		}
+		if got != c.want || err != nil {
+			t.Errorf("%s: want %s, got %s, %v", name, c.want, got, err)
+		}
+		if _, err := tx.Exec(t.Context(), `ROLLBACK AND CHAIN`); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -186,24 +238,20 @@ func TestForgottenMeanwhile(t *testing.T) {
 			db.Exec(t, `UPDATE weir.usage_memory SET since = '2026-04-01Z'`)
 			db.Exec(t, `DELETE FROM weir.usage_events`)
 			var refused string
-			err := tx.QueryRow(t.Context(), `SELECT string_agg(n || ' ' || reason, ', ') FROM weir.record_events('[
+			err := tx.QueryRow(t.Context(), `SELECT concat(string_agg(n || ' ' || reason, ', ')) FROM weir.record_events('[
 				{"n": 0, "tenant_key": "t", "meter": "m", "event_id": "a", "at": "2026-03-01Z"},
 				{"n": 1, "tenant_key": "t", "meter": "m", "event_id": "b", "at": "2026-04-01Z"},
 				{"n": 2, "tenant_key": "t", "meter": "m", "event_id": "c"}]')`).Scan(&refused)
-			want := "0 existing" // in its snapshot
-			if level == pgx.ReadCommitted {
-				want = "0 forgotten"
-			}
-			if err != nil || refused != want {
-				t.Fatalf("want %s, got %s, %v", want, refused, err)
+			if err != nil || refused != "" {
+				t.Fatalf("want no event refused, got %s, %v", refused, err)
 			}
 			if _, err := tx.Exec(t.Context(), `COMMIT`); err != nil {
 				t.Fatal(err)
 			}
 			got := one[string](t, db, `SELECT (SELECT count(*) FROM weir.usage) || ' ' || string_agg(event_id, ' ' ORDER BY event_id)
 				FROM weir.usage_events`)
-			if got != "3 b c" {
-				t.Errorf("want 3 rows and the ids b and c, got %s", got)
+			if got != "3 a b c" || waiting(t, db) != "a" {
+				t.Errorf("want 3 rows, all ids, and a waiting, got %s and %q", got, waiting(t, db))
 			}
 		})
 	}
@@ -216,7 +264,7 @@ func TestForgottenMeanwhile(t *testing.T) {
 		}
 		done := make(chan error)
 		go func() {
-			_, err := records.Exec(t.Context(), again)
+			_, err := records.Exec(t.Context(), again+`; COMMIT`)
 			done <- err
 		}()
 		awaitLock(t, db)
@@ -224,9 +272,8 @@ func TestForgottenMeanwhile(t *testing.T) {
 		if _, err := forgets.Exec(t.Context(), `COMMIT`); err != nil {
 			t.Fatal(err)
 		}
-		var pg *pgconn.PgError
-		if err := <-done; !errors.As(err, &pg) || pg.Code != "WE002" {
-			t.Errorf("want it refused as too old, got %v", err)
+		if err := <-done; err != nil || waiting(t, db) != "a" || recorded(t, db) != "t m 1 {}" {
+			t.Errorf("want it to wait, got %q, the rows %s, %v", waiting(t, db), recorded(t, db), err)
 		}
 	})
 }

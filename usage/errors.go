@@ -21,7 +21,7 @@ const (
 	// A repeat must not get a new ID, since it would count twice; to correct usage, record the difference.
 	Different Reason = "different"
 	// Forgotten means that the event happened so long ago that weir can't tell whether it is recorded: longer than
-	// usage.dedupe_window. If it isn't, record it without an ID.
+	// usage.dedupe_window. Only weir usage import refuses a line for that. Record keeps such an event.
 	Forgotten Reason = "forgotten"
 )
 

@@ -33,7 +33,8 @@ SELECT tenant_key, meter, round(value, least(scale(value), 20)), coalesce(at, no
 const existing Reason = "existing"
 
 // Record records events as part of tx, and returns how many are new: weir counts them once tx commits. An event whose
-// ID is recorded already, with the same content, isn't recorded again.
+// ID is recorded already, with the same content, isn't recorded again. An event that is older than
+// usage.dedupe_window is kept too: if it may be a repeat, it waits as unbilled usage until a person decides.
 //
 // If events can't be recorded because of their IDs, the error is a *RefusedError, the others are recorded, and tx is
 // usable. An error that wraps a *FieldError means that nothing was sent to Postgres. Any other error has aborted tx.

@@ -154,8 +154,8 @@ func TestRecordWithIDs(t *testing.T) {
 			db.Exec(t, `UPDATE weir.usage_memory SET since = '2026-03-02Z'`)
 			n, err := record(t, db, a, changed, b, old, Event{TenantKey: "t", Meter: "m", Value: "4"})
 			var refused *RefusedError
-			if n != 1 || !errors.As(err, &refused) || !slices.Equal(refused.Events, []Refusal{{1, "a", Different}, {3, "old", Forgotten}}) {
-				t.Fatalf("want event 1 and event 3 refused, got %d, %v", n, err)
+			if n != 2 || !errors.As(err, &refused) || !slices.Equal(refused.Events, []Refusal{{1, "a", Different}}) {
+				t.Fatalf("want event 1 refused, and the old event kept, got %d, %v", n, err)
 			}
 			if !strings.Contains(err.Error(), "event 1 (a) is recorded with other content") {
 				t.Errorf("want the event and the reason, got %v", err)

@@ -40,13 +40,14 @@ func calls(s *scene) {
 	s.app.refuses(strings.Replace(event, "5", "6", 1), "WE001")
 	other.wants(`SELECT count(*) FROM weir.usage`, "0")
 
-	// An id is removed once its event is refused for its age.
+	// An id is removed once its event would wait for a person because of its age.
 	const old = `SELECT weir_citus.record_usage('cus_acme', 'tokens', event_id => 'old', at => '2020-01-01Z')`
 	s.app.wants(old, "t")
 	other.exec(`UPDATE weir.usage_memory SET since = now()`, `DELETE FROM weir.usage_events`)
 	s.app.wants(strings.Replace(event, "'a'", "'b'", 1), "t")
 	s.coordinator.wants(`SELECT string_agg(event_id, ' ' ORDER BY event_id) FROM weir_citus.events`, "a b")
-	s.app.refuses(old, "WE002")
+	s.app.wants(old, "t")
+	other.wants(`SELECT data ->> 'event_id' FROM weir.waiting_usage WHERE reason = 'forgotten'`, "old")
 
 	// A new worker has the functions, and takes no usage until it is migrated.
 	s.coordinator.add(s.workers[2])

@@ -76,7 +76,7 @@ BEGIN
         END IF;
         RETURN false;
     END IF;
-    -- Each new event removes a few of those that weir.record_usage refuses by their age.
+    -- Each new event removes a few of those whose age makes weir.record_usage doubt a repeat.
     SELECT since INTO STRICT forgotten FROM weir.usage_memory;
     FOR old IN EXECUTE 'SELECT source, event_id' || own || 'at < $1 ORDER BY at LIMIT 10 FOR UPDATE SKIP LOCKED' USING forgotten LOOP
         EXECUTE 'DELETE' || own || 'source = $1 AND event_id = $2' USING old.source, old.event_id;

@@ -93,6 +93,11 @@ var holdsOfUsage = []hold{
 		amount: "11", button: "write off", invoiced: 4},
 	{code: "held.two_ways", name: "repeated", meter: "seats", after: commits(bothWays),
 		amount: "465", button: "bill once", invoiced: 465},
+	{code: "usage.forgotten", name: "delayed",
+		before: commits(`INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('cus_$name', 'tokens', 4, now() - interval '3 hours')`),
+		after: commits(`UPDATE weir.usage_memory SET since = now() - interval '2 hours'`,
+			`SELECT weir.record_usage(tenant_key, meter, 17, 'late', at) FROM weir.usage WHERE tenant_key = 'cus_$name'`),
+		amount: "17", button: "bill", invoiced: 21},
 	{code: "usage.drift", name: "changed",
 		before: func(d *invoicedDay, name string) {
 			d.db.Exec(d.t, `CREATE TABLE calls (id int PRIMARY KEY, tenant_key text, meter text, value int, at timestamptz)`)

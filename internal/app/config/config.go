@@ -136,8 +136,8 @@ type Usage struct {
 	CustomersQuery string `yaml:"customers_query" form:"sql"`
 	// View or table of the application to read instead of usage.customers_query, with the same columns.
 	CustomersFrom string `yaml:"customers_from"`
-	// How long weir remembers events that were recorded with an id, so that each counts once. It refuses older ones. Each event
-	// takes about 200 bytes.
+	// How long weir remembers events that were recorded with an id, so that each counts once. An older one that may be a
+	// repeat waits as unbilled usage. Each event takes about 200 bytes.
 	DedupeWindow time.Duration `yaml:"dedupe_window"`
 	Ingest       Ingest        `yaml:"ingest"`
 	Unbilled     Unbilled      `yaml:"unbilled"`

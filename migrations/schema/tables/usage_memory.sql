@@ -1,5 +1,5 @@
 -- How far back weir.usage_events is complete. An event that happened earlier may have been recorded and forgotten, so
--- it is refused if it has an id.
+-- it may be a repeat although its id is unknown: see weir.may_be_repeat.
 CREATE TABLE weir.usage_memory (
     one           boolean NOT NULL DEFAULT true,
     since         timestamptz NOT NULL DEFAULT '-infinity'::timestamptz,

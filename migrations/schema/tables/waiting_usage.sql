@@ -6,6 +6,9 @@
 --   posted    the same, but the trigger has recorded that difference in advance
 --   approved  the same, and a person says to believe the readings
 --   moving    the same, and it bills nothing
+--
+-- It also has the old events that weir.record_events can't tell from repeats. Their source is '' and their reason
+-- forgotten. data has the event, and usage its amount.
 CREATE TABLE weir.waiting_usage (
     id       bigint NOT NULL DEFAULT weir.next_id(),
     source   text COLLATE "C" NOT NULL,

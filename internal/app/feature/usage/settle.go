@@ -20,7 +20,8 @@ func settleCommand() *kit.Command {
 		Use:   "settle",
 		Short: "Bill or dismiss the unbilled usage of a followed table",
 		Long: `Bill or dismiss the usage of a table in usage.tables that is unbilled for one reason. Your table
-stays as it is. Neither choice can be undone.
+stays as it is. Neither choice can be undone. With --why forgotten and no --table, it decides about
+events that came too late for weir to tell whether they are repeats.
 
 It also says that two subscriptions or prices are meant to bill one meter. weir then sends the
 usage that it holds.
@@ -29,6 +30,7 @@ And it says whether a meter that gets its usage in two ways gets the same events
 then bills those once, or bills both ways and never asks again.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
+  weir usage settle --why forgotten --tenant acme
   weir usage settle --why two_subscriptions --customer cus_42 --dismiss
   weir usage settle --why two_ways --meter tokens --events same`,
 		Confirm: action.Signed,

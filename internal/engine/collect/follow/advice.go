@@ -35,6 +35,7 @@ const (
 
 // reasons has the advice for each kind, by its code.
 var reasons = map[string]reason{
+	oldEvents.Code: oldEventsReason,
 	Unrecorded.Code: {
 		needsRepair: true,
 		general:     cause{advice: ownerMigrates + thenMissed},
@@ -292,7 +293,20 @@ var overdue = reason{
 	},
 }
 
-func (b Backlog) kind() *problem.Kind { return problem.Lookup("tables." + b.Reason) }
+func (b Backlog) kind() *problem.Kind {
+	if b.Reason == forgotten {
+		return oldEvents
+	}
+	return problem.Lookup("tables." + b.Reason)
+}
+
+// settleCommand returns the command that previews the bill of the backlog.
+func (b Backlog) settleCommand() string {
+	if b.Source == "" {
+		return "weir usage settle --why " + sanitize.Argument(b.Reason)
+	}
+	return "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
+}
 
 func (b Backlog) reason() reason {
 	if r, known := reasons[b.kind().Code]; known {
@@ -330,6 +344,9 @@ func (b Backlog) Why() string {
 	}
 	if !b.SetAside() {
 		return strings.Join(clauses, ", and ") + ", so usage may be unbilled"
+	}
+	if b.Source == "" {
+		return "Usage is unbilled, since " + strings.Join(clauses, ", and ")
 	}
 	return "Usage of the table " + b.Source + " is unbilled, since " + strings.Join(clauses, ", and ")
 }
@@ -375,7 +392,7 @@ func (b Backlog) fix() string {
 	if !b.SetAside() || b.Waiting[0].Cause == "column_gone" {
 		return b.Advice()
 	}
-	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
+	command := b.settleCommand()
 	if b.Cause != "" {
 		command += " --cause " + sanitize.Argument(b.Cause)
 	}
@@ -428,6 +445,6 @@ func (b Backlog) freeProblem() problem.Case {
 		p.Unbilled = false
 		return p
 	}
-	command := "weir usage settle --table " + sanitize.Argument(b.Source) + " --why " + sanitize.Argument(b.Reason)
+	command := b.settleCommand()
 	return b.kind().New("No action is needed. `"+command+" --dismiss` removes this note.", format, b.Why()).As(problem.Note)
 }

@@ -32,7 +32,7 @@ DELETE FROM weir.usage_events
 )
 
 // Forget removes the ids of events that were recorded, and happened, longer than window ago, and returns how many. From
-// then on weir refuses events from before the window if they have an id.
+// then on an event from before the window may be a repeat although its id is unknown.
 //
 // db must be a pool. The first statement must have committed before an id is removed: weir.record_events() relies on it.
 func Forget(ctx context.Context, db fetch.Writer, window time.Duration) (n int64, err error) {

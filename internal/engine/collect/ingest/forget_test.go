@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +40,8 @@ func TestEventsWithoutTimeAreNeverForgotten(t *testing.T) {
 	}
 }
 
+const waitingSQL = `SELECT count(*) FROM weir.waiting_usage WHERE reason = 'forgotten'`
+
 // An event never counts twice, even if its id has been forgotten.
 func TestForget(t *testing.T) {
 	db := pgtest.Migrated(t)
@@ -62,10 +63,11 @@ func TestForget(t *testing.T) {
 	forget(24*time.Hour, page+1)
 	forget(24*time.Hour, 0)
 
-	_, err := db.Pool().Exec(t.Context(), record, "old", "3 days")
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || pg.Code != "WE002" {
-		t.Errorf("want a forgotten event to be refused, got %v", err)
+	// No relay has counted the first one.
+	db.Exec(t, `UPDATE weir.usage_default SET inserted_at = now() - interval '2 days'`)
+	db.Exec(t, record, "old", "3 days")
+	if n := one[int](t, db, waitingSQL); n != 1 {
+		t.Errorf("want the forgotten event to wait, got %d", n)
 	}
 	db.Exec(t, record, "late", "2 hours")
 	if n := one[int](t, db, `SELECT count(*) FROM weir.usage`); n != 3 {
@@ -93,12 +95,11 @@ func TestForgetWhileRecording(t *testing.T) {
 		}
 	})
 	levels := []pgx.TxIsoLevel{pgx.ReadCommitted, pgx.ReadCommitted, pgx.RepeatableRead, pgx.Serializable}
-	var refused atomic.Int64
 	began := time.Now()
 	for _, level := range levels {
 		recording.Go(func() {
 			// A fast machine stays ahead of the events' times. Then they come again, until one is forgotten.
-			for n := 0; n < 600 || refused.Load() == 0 && time.Since(began) < time.Minute; n++ {
+			for n := 0; n < 600 || one[int](t, db, waitingSQL) == 0 && time.Since(began) < time.Minute; n++ {
 				i := n % 600
 				id := fmt.Sprint(i / 3)
 				e := usage.Event{TenantKey: "t", Meter: "m", Key: id, ID: id, At: began.Add(time.Duration(i/3) * 2 * time.Millisecond)}
@@ -107,11 +108,7 @@ func TestForgetWhileRecording(t *testing.T) {
 					return err
 				})
 				var pg *pgconn.PgError
-				var forgotten *usage.RefusedError
-				switch {
-				case errors.As(err, &forgotten):
-					refused.Add(1)
-				case err != nil && !(errors.As(err, &pg) && pg.Code == "40001"):
+				if err != nil && !(errors.As(err, &pg) && pg.Code == "40001") {
 					t.Error(err)
 				}
 			}
@@ -123,7 +120,7 @@ func TestForgetWhileRecording(t *testing.T) {
 	if twice := one[int](t, db, `SELECT count(*) FROM (SELECT FROM weir.usage GROUP BY key HAVING count(*) > 1) k`); twice > 0 {
 		t.Errorf("%d events count twice", twice)
 	}
-	if n := one[int](t, db, `SELECT count(*) FROM weir.usage`); n == 0 || refused.Load() == 0 {
-		t.Errorf("%d events are recorded, and %d refused: the test needs both", n, refused.Load())
+	if n, waiting := one[int](t, db, `SELECT count(*) FROM weir.usage`), one[int](t, db, waitingSQL); n == 0 || waiting == 0 {
+		t.Errorf("%d events are recorded, and %d wait: the test needs both", n, waiting)
 	}
 }

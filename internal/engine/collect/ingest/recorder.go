@@ -145,13 +145,9 @@ func (s *Server) transact(ctx context.Context, group []*request) error {
 	s.recorded.Add(int64(n))
 	s.existing.Add(int64(len(events) - n - len(refused.Events)))
 	for _, refusal := range refused.Events {
-		why := refusal.Reason.String()
-		if refusal.Reason == usage.Forgotten { // events over HTTP always have an id
-			why = "happened too long ago to tell whether it is recorded: if it isn't, insert it into weir.usage"
-		}
 		e := entries[refusal.Index]
 		e.ID = refusal.ID // as it was respelled
-		e.refuse(why)
+		e.refuse(refusal.Reason.String())
 	}
 	return nil
 }

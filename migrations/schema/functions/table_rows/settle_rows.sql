@@ -18,6 +18,11 @@ BEGIN
         SELECT * FROM settled ORDER BY noted_at, id
     LOOP
         RETURN NEXT w;
+        IF w.reason = 'forgotten' THEN -- an old event, of no table
+            INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
+            SELECT tenant_key, meter, value, at, dimensions, key FROM jsonb_populate_record(NULL::weir.usage, w.data) WHERE bill;
+            CONTINUE;
+        END IF;
         PERFORM weir.note_decision(w, bill);
         IF bill AND w.reason IN ('unreadable', 'invalid', 'unknown', 'locked') THEN
             RAISE EXCEPTION 'usage that is % can''t be billed as it is: weir doctor says what to do', w.reason;

@@ -1,5 +1,5 @@
 -- Records usage, once for each source and event_id, and returns whether it did: false if the same event is recorded
--- already.
+-- already. An old event that is set aside for a person counts as recorded.
 --
 -- It records a new event itself, in the same way as weir.record_events(), whose statement for a batch costs more to set
 -- up than one event does. That function judges all other events.
@@ -45,9 +45,6 @@ BEGIN
         RAISE EXCEPTION 'weir.record_usage: event % is recorded with other content or another time', to_json(event_id)
             USING ERRCODE = 'WE001', HINT = 'The first version counts. If this is a repeat, drop it: a new event_id would count it twice. '
                                             'If it is a correction, record only the difference as a new event.';
-    ELSIF refused = 'forgotten' THEN
-        RAISE EXCEPTION 'weir.record_usage: event % happened at %, too long ago to tell whether it is recorded', to_json(event_id), at
-            USING ERRCODE = 'WE002', HINT = 'If it isn''t, record it without an event_id. usage.dedupe_window says how long weir remembers events.';
     END IF;
     RETURN refused IS NULL;
 END
