@@ -66,6 +66,9 @@ func (d *draft) ofItems(ctx context.Context) error {
 		}
 	}
 	d.Selection = FilterWords(f)
+	if err := d.flushHeld(ctx, f); err != nil {
+		return err
+	}
 	if f, err = monitor.BoundByTime(ctx, d.db, f); err != nil {
 		return err
 	}
@@ -144,6 +147,9 @@ func (d *draft) ofItems(ctx context.Context) error {
 		return err
 	}
 	if err := d.standing(ctx, f); err != nil {
+		return err
+	}
+	if err := d.noteWithoutItem(ctx, f); err != nil {
 		return err
 	}
 	if act == Replay {

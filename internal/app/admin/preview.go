@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/action"
 	"github.com/weir-relay/weir/internal/core/inspect"
 	"github.com/weir-relay/weir/internal/core/tenanthold"
+	"github.com/weir-relay/weir/internal/engine/unbilled"
 	"github.com/weir-relay/weir/internal/engine/verify/prospect"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/machine"
@@ -61,6 +62,8 @@ type Preview struct {
 	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend
 
 	Standing []tenanthold.Standing `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
+	// WithoutItem is raw usage that has no item yet: Abandon doesn't give it up, and it is billed after Release.
+	WithoutItem unbilled.Usage `json:"usage_without_item,omitempty"`
 
 	Skipped int              `json:"skipped,omitempty"` // requests for evidence that MaxRequests didn't allow
 	Broken  map[string]error `json:"-"`                 // why the provider gave only some evidence, by lane

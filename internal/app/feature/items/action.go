@@ -61,6 +61,9 @@ weir list --attention no longer shows them. You can't undo this.
 You can also abandon pending items, which quarantines them. Name them by id, or add
 --state pending to your filter.
 
+For a tenant on hold, the preview first has a relay put all of its raw usage into held items, so
+that a filter selects that usage too.
+
 The preview lists the items and prints a token. --yes --token abandons exactly these.`,
 			Example: `  weir abandon 4711
   weir abandon --tenant t_42 --state pending

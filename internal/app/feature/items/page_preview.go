@@ -96,7 +96,7 @@ func (p *previewPage) Title() string {
 	case p.Lapsed:
 		return "This preview is older than 10 minutes. Nothing was done."
 	case p.Ready == 0 && p.Changes():
-		return "This would " + p.StandingWords() + ". Nothing has changed yet."
+		return "This would " + p.StandingWords() + p.WithoutItemWords() + ". Nothing has changed yet."
 	case p.Matched == 0 && p.Action == admin.Retry.Name:
 		return "No item waits for an attempt. Rejected and uncertain items are in the queue."
 	case p.Matched == 0 && p.Action == admin.Replay.Name:
@@ -116,7 +116,7 @@ func (p *previewPage) Title() string {
 	} else if unbilled := p.valueTo(machine.Rejected, machine.Quarantined); unbilled != "" && p.Doubtful == 0 {
 		effect = " and leave " + unbilled + " unbilled"
 	}
-	return "This would " + p.does(items) + effect + ". Nothing has changed yet."
+	return "This would " + p.does(items) + effect + p.WithoutItemWords() + ". Nothing has changed yet."
 }
 
 // valueTo says how much usage would move to one of the states. It never adds up different meters.

@@ -53,7 +53,7 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 	if len(out) > 0 {
 		would += fmt.Sprintf(", and leave out %d", len(out))
 	}
-	PrintOffer(a, w, p, would+p.Caveat())
+	PrintOffer(a, w, p, would+p.Caveat()+p.WithoutItemWords())
 }
 
 // printUncertain names the messages that weir replace leaves out, if there are any, and the command that sends them.
