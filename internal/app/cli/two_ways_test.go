@@ -181,6 +181,41 @@ func TestLargeBatchInTwoWaysIsInvoicedOnce(t *testing.T) {
 	s.sendsAllWithoutAQuestion("a[{320}]")
 }
 
+// One transaction records a batch in each way. weir samples only a part of each.
+func TestOnlyEqualBatchesOfATransactionAreHeld(t *testing.T) {
+	const (
+		outboxRows = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+			SELECT 'acme', i, 'test', jsonb_build_object('customer', 'cus_a', 'meter', 'tokens', 'value', i, 'timestamp', now())
+			  FROM generate_series(1, %d) i;`
+		tableRows = `INSERT INTO calls (tokens) SELECT generate_series(1, %d);`
+		rawUsage  = `INSERT INTO weir.usage (tenant_key, meter, value) SELECT 'cus_a', 'tokens', generate_series(%d, %d, -1);`
+	)
+	t.Run("other quantities", func(t *testing.T) {
+		s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+		s.db.Exec(t, fmt.Sprintf(outboxRows+rawUsage, 100, 1100, 1001))
+		s.sendsAllWithoutAQuestion("a[{110100}]")
+	})
+	t.Run("other quantities in a table", func(t *testing.T) {
+		s := newMonthlyPayer(t, twoWaysTable, twoWaysFollows)
+		s.db.Exec(t, fmt.Sprintf(rawUsage+tableRows, 1200, 1001, 200))
+		s.sendsAllWithoutAQuestion("a[{240200}]")
+	})
+	t.Run("the same quantities in a table", func(t *testing.T) {
+		s := newMonthlyPayer(t, twoWaysTable, twoWaysFollows)
+		s.db.Exec(t, fmt.Sprintf(rawUsage+tableRows, 200, 1, 200))
+		s.run("run", "--once", "--flush")
+		s.answerTwoWays("same")
+		s.sendsAllWithoutAQuestion("a[{20100}]")
+	})
+	t.Run("the same quantities", func(t *testing.T) {
+		s := newMonthlyPayer(t, twoWaysTable, twoWaysMeter)
+		s.confirm("spares the test 2,000 calls", "hold", "--tenant", "acme").wants(exitOK)
+		s.db.Exec(t, fmt.Sprintf(outboxRows+rawUsage, 2000, 2000, 1))
+		s.run("run", "--once", "--flush")
+		s.has("two_ways", `SELECT concat(string_agg(DISTINCT held, ' ')) FROM weir.windows`)
+	})
+}
+
 func TestTwoWaysAreAnsweredInABrowser(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()

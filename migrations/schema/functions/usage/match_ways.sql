@@ -5,7 +5,9 @@
 -- later one in this list has the copies, since outbox rows leave at once. An event is returned once for each pair of
 -- ways that it is in, and n tells raw rows apart.
 --
---   - together: its transaction has recorded the same quantity for its customer in both ways.
+--   - together: its transaction has recorded the same quantity for its customer in both ways. A sample may have only a
+--     part of a large transaction. It then takes a hundred events in each way, and nine of ten sampled copies must each
+--     have an event of the earlier way with their quantity.
 --   - partners: the events of the earlier way that its transaction has recorded for its customer.
 --   - meanwhile: it isn't together, and both ways had such events before and after it.
 --   - doubled: it is a copy, if the events are the same. Either it is together, or an event of the earlier way with its
@@ -67,9 +69,35 @@ BEGIN
           FROM events e, (VALUES (1, 1, 2), (2, 1, 3), (3, 2, 3)) p (pair, earlier, later)
          WHERE e.way IN (p.earlier, p.later)
            AND p.earlier = ANY (ARRAY(SELECT DISTINCT way FROM events)) AND p.later = ANY (ARRAY(SELECT DISTINCT way FROM events))
+    ), large AS MATERIALIZED (
+        SELECT pair, customer, xid, array_agg(quantity) FILTER (WHERE is_copy) AS copies, min(n) FILTER (WHERE is_copy) AS example,
+               array_agg(DISTINCT tenant_key) FILTER (WHERE NOT is_copy) AS tenants
+          FROM sides
+         WHERE sampled
+         GROUP BY pair, customer, xid
+        HAVING count(*) FILTER (WHERE NOT is_copy) >= 100 AND bool_or(is_copy)
+    ), large_and_alike AS MATERIALIZED ( -- The two samples needn't overlap, so this reads all of the earlier way.
+        SELECT l.pair, l.customer, l.xid
+          FROM large l JOIN raw r ON r.n = l.example
+         WHERE (SELECT sum(cardinality(copies)) FROM large) >= 100
+           AND 9 * cardinality(l.copies) <= 10 * (SELECT count(*) FROM (
+               SELECT unnest(l.copies)
+               INTERSECT ALL
+               (SELECT (o.payload ->> 'value')::numeric
+                  FROM weir.outbox o
+                 WHERE l.pair <> 3 AND o.payload ? 'customer'
+                   AND hashtext(CASE WHEN o.subject_kind = 'adjustment' THEN '' ELSE o.payload ->> 'customer' END) = hashtext(l.customer)
+                   AND o.inserted_at >= r.inserted_at AND o.xmin::text = l.xid AND o.payload ->> 'customer' = l.customer
+                   AND weir.is_own_event(o.subject_kind, o.subject_ref, o.exporter, o.mode, o.payload, m)
+                 UNION ALL
+                SELECT CASE m.aggregate WHEN 'count' THEN 1 ELSE u.value END
+                  FROM weir.usage u
+                 WHERE l.pair = 3 AND u.xact = r.xact AND u.meter = m.meter AND u.tenant_key = ANY (l.tenants)
+                   AND split_part(u.key, ':', 1) = ANY (tables))) equal)
     ), by_transaction AS (
         SELECT *, count(*) FILTER (WHERE NOT is_copy) OVER w AS partners,
-               (sum(quantity) FILTER (WHERE is_copy) OVER w = sum(quantity) FILTER (WHERE NOT is_copy) OVER w) IS TRUE AS together
+               (sum(quantity) FILTER (WHERE is_copy) OVER w = sum(quantity) FILTER (WHERE NOT is_copy) OVER w) IS TRUE
+               OR (pair, customer, xid) IN (TABLE large_and_alike) AS together
           FROM sides
         WINDOW w AS (PARTITION BY pair, customer, xid)
     ), by_time AS (

@@ -4,7 +4,7 @@
 -- That both ways are in use means nothing: during a rolling deployment each event takes one of them, and quantities
 -- recur. So an event has a partner only in these cases, in the words of weir.match_ways():
 --
---   - An event is together. Of a transaction that is too large to read, a hundred events in each way stand for that.
+--   - An event is together. Sharing a transaction isn't enough.
 --   - While both ways were in use, they have got each customer's quantities equally often, with few exceptions. For at
 --     least ten different quantities, one way's event directly follows the other's. Five held tenants stand for that.
 --
@@ -74,7 +74,7 @@ BEGIN
                        count(*) FILTER (WHERE overlapping AND paired = 0) AS single,
                        sum(count(*) FILTER (WHERE is_copy AND paired > 0)) OVER () AS all_copies, sum(count(*) FILTER (WHERE is_copy)) OVER () AS all_raw
                   FROM events, LATERAL (SELECT CASE -- how many events with a partner this one stands for
-                       WHEN together OR partners >= 100 AND (SELECT count(*) FROM events WHERE is_copy AND partners >= 100) >= 100 THEN 1
+                       WHEN together THEN 1
                        WHEN doubled AND (cardinality(held) >= 5 OR pair = ANY (ARRAY(SELECT pair FROM quantities GROUP BY pair
                             HAVING count(DISTINCT quantity) FILTER (WHERE is_even AND follows) >= 10 AND avg(is_even::int) >= 0.8))) THEN 2 ELSE 0 END) p (paired)
                  GROUP BY pair, customer
