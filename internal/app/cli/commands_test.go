@@ -55,6 +55,8 @@ var uses = map[string]use{
 	"weir gc --list --json":                   {given: old, says: `"payload":`},
 	"weir hold ID":                            {given: an(machine.Pending), says: "Would hold 1 item", then: "1 item moved"},
 	"weir hold --tenant acme --lane stripe":   {says: "from now on", then: "The hold stands"},
+	"weir abandon --tenant acme":              {says: "Nothing to do"},
+	"weir usage settle --why forgotten":       {given: oldEvent, says: "70", then: "is billed"},
 	"weir release --tenant acme":              {says: "Nothing to do"},
 	"weir list":                               {given: an(machine.Accepted), says: "accepted"},
 	"weir list --attention":                   {given: an(machine.Uncertain), says: "uncertain"},
@@ -152,6 +154,13 @@ func missedRow(s *scene) map[string]string {
 	s.db.Exec(s.t, `INSERT INTO weir.waiting_usage (source, meter, reason, usage)
 		VALUES ('requests', 'tokens', 'missed', to_jsonb(weir.new_reading('tokens', 'sum', 'requests:1', 'acme', now(), '{}', 70)))`)
 	return map[string]string{"TABLE": "requests", "REASON": "missed"}
+}
+
+// oldEvent sets an event aside that may be a repeat.
+func oldEvent(s *scene) map[string]string {
+	s.db.Exec(s.t, `UPDATE weir.usage_memory SET since = now();
+		SELECT weir.record_usage('acme', 'tokens', 70, 'a', now() - interval '40 days')`)
+	return nil
 }
 
 // reporting lets the sandbox make its error reports.
