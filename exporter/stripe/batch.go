@@ -87,16 +87,16 @@ func appendJSON(b []byte, s string) []byte {
 // batchKey returns the Idempotency-Key of a batch. An error report may name the key instead of the event, so the key of
 // a single event ends with its identifier.
 //
-// Under a key that has succeeded, v2 does nothing for 30 days. So the key has each item's generation, and a batch gets the
-// same one again only after a call without a response.
-func (g *generations) batchKey(batch []member, body []byte) string {
+// Under a key that has succeeded, v2 does nothing for 30 days, also if the response was lost and the events were dropped.
+// So the key has each item's fencing token, and no later claim repeats it. The identifiers guard against a second charge.
+func batchKey(batch []member, body []byte) string {
 	sum := sha256.New()
 	sum.Write(body)
-	generations := make([]byte, 0, 8*len(batch))
+	tokens := make([]byte, 0, 8*len(batch))
 	for _, m := range batch {
-		generations = binary.BigEndian.AppendUint64(generations, uint64(g.of(m.item)))
+		tokens = binary.BigEndian.AppendUint64(tokens, uint64(m.item.Token))
 	}
-	sum.Write(generations)
+	sum.Write(tokens)
 	key := "weir_batch_" + hex.EncodeToString(sum.Sum(nil))
 	if len(batch) == 1 {
 		key += "-" + batch[0].item.Identifier()

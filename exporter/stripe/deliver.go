@@ -214,7 +214,7 @@ const (
 	same                        // this attempt's
 )
 
-// generations chooses the Idempotency-Key of a call.
+// generations chooses the Idempotency-Key of a single call.
 //
 // Two guards prevent that a resend is billed twice. The real one is the identifier: it names the event, and Stripe
 // refuses a second event with the same one, whatever the key. The Idempotency-Key names a request: Stripe stores its
@@ -226,7 +226,8 @@ const (
 //     still working on it, and both guards hold;
 //   - an unchanged one if nothing was sent, and after a 401, 403, 409 or 429: Stripe doesn't store those;
 //   - a fresh one after any other response: otherwise Stripe would replay a stored 500 instead of doing the work, or a
-//     stored refusal after a person has fixed its cause and requeued the item.
+//     stored refusal after a person has fixed its cause and requeued the item;
+//   - a fresh one too once the item was cleared, as by weir recover: no response to an earlier attempt counts then.
 //
 // A fresh generation is the claim's fencing token. It grows with every claim, on any relay, so an attempt never gets
 // another one's stored response, even after a failover that lost claims; a number of attempts could return to an
@@ -234,15 +235,21 @@ const (
 // identifier alone.
 type generations struct {
 	mu    sync.Mutex
-	open  map[[32]byte]int64 // the generation to repeat, by identity
+	open  map[[32]byte]unanswered // by identity
 	limit int
+}
+
+// unanswered is a call that got no response.
+type unanswered struct {
+	generation int64
+	clearedAt  time.Time // Item.ClearedAt at that call
 }
 
 // maxOpen limits the remembered calls without a response, to about a megabyte. The breaker stops a lane long before.
 const maxOpen = 1 << 14
 
 func newGenerations() *generations {
-	return &generations{open: map[[32]byte]int64{}, limit: maxOpen}
+	return &generations{open: map[[32]byte]unanswered{}, limit: maxOpen}
 }
 
 // key returns the Idempotency-Key for sending item now. It begins with the identifier, so that an error report that
@@ -255,8 +262,8 @@ func (g *generations) key(item *machine.Item, identifier string) string {
 func (g *generations) of(item *machine.Item) int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if generation, ok := g.open[item.Identity]; ok {
-		return generation
+	if call, ok := g.open[item.Identity]; ok && call.clearedAt.Equal(item.ClearedAt) {
+		return call.generation
 	}
 	return item.Token
 }
@@ -269,7 +276,7 @@ func (g *generations) settle(item *machine.Item, next generation) {
 	case fresh:
 		delete(g.open, item.Identity)
 	case same:
-		if _, ok := g.open[item.Identity]; ok {
+		if call, ok := g.open[item.Identity]; ok && call.clearedAt.Equal(item.ClearedAt) {
 			return // this attempt repeated it already
 		}
 		if len(g.open) >= g.limit {
@@ -278,6 +285,6 @@ func (g *generations) settle(item *machine.Item, next generation) {
 				break
 			}
 		}
-		g.open[item.Identity] = item.Token
+		g.open[item.Identity] = unanswered{generation: item.Token, clearedAt: item.ClearedAt}
 	}
 }

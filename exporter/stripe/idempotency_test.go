@@ -85,6 +85,25 @@ func TestIdempotencyKeyAfterGivingUp(t *testing.T) {
 	}
 }
 
+// Stripe would replay a response that weir never got, instead of taking the event that weir recover sends again.
+func TestClearedItemGetsANewIdempotencyKey(t *testing.T) {
+	keys := make(chan string, 3)
+	server := newServer(t, func(w http.ResponseWriter, r *http.Request) {
+		keys <- r.Header.Get("Idempotency-Key")
+		cuts("", true)(w, r)
+	})
+	e := newExporter(t, server.URL, nil)
+	item := newItem("x")
+	deliverOne(t, e, item)
+	item = again(item)
+	item.ClearedAt = time.Now()
+	deliverOne(t, e, item)
+	deliverOne(t, e, again(item))
+	if lost, recovered, retried := <-keys, <-keys, <-keys; recovered == lost || retried != recovered {
+		t.Errorf("the keys are %s, %s and %s", lost, recovered, retried)
+	}
+}
+
 func TestGenerationsAreBounded(t *testing.T) {
 	g := newGenerations()
 	g.limit = 3

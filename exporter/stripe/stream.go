@@ -203,10 +203,7 @@ func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *r
 			return *postpone("paced", "no time left to send it within the rate limit", 0), nil
 		}
 		a := s.e.postBatch(ctx, token, batch)
-		o, rule := s.e.classify(a)
-		for _, m := range batch {
-			s.e.generations.settle(m.item, rule.next)
-		}
+		o, _ := s.e.classify(a)
 		if o.Health == exporter.Unauthorized { // a session may keep the permissions that the key had when it was opened
 			s.session.drop(token)
 		}
@@ -231,7 +228,7 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 	return e.ask(ctx, r, func(ctx context.Context) (ack, error) {
 		body := encode(batch)
 		url := cmp.Or(e.cfg.StreamURL, streamHost)
-		posted, err := newPost(ctx, url+streamPath, token, e.generations.batchKey(batch, body), body)
+		posted, err := newPost(ctx, url+streamPath, token, batchKey(batch, body), body)
 		if err != nil {
 			return ack{}, err
 		}

@@ -249,8 +249,8 @@ func TestStreamResponseLost(t *testing.T) {
 	}
 }
 
-// A key that has succeeded does nothing. So only a batch without a response gets the same one again.
-func TestBatchThatIsSentAgainOnPurposeHasANewKey(t *testing.T) {
+// A key that has succeeded does nothing. That may also be the key of a batch whose response was lost.
+func TestBatchThatIsSentAgainHasANewKey(t *testing.T) {
 	keys := make(chan string, 3)
 	var calls atomic.Int32
 	stream := newStreamTo(t, newServer(t, streamed(func(w http.ResponseWriter, r *http.Request) {
@@ -266,8 +266,8 @@ func TestBatchThatIsSentAgainOnPurposeHasANewKey(t *testing.T) {
 		stream.Deliver(t.Context(), items)
 		items = []machine.Item{again(items[0]), again(items[1])}
 	}
-	if lost, repeated, purposely := <-keys, <-keys, <-keys; repeated != lost || purposely == repeated {
-		t.Errorf("the keys are %s, %s and %s", lost, repeated, purposely)
+	if lost, second, third := <-keys, <-keys, <-keys; second == lost || third == lost || third == second {
+		t.Errorf("the keys are %s, %s and %s", lost, second, third)
 	}
 }
 
