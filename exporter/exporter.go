@@ -198,6 +198,8 @@ type Outcome struct {
 	Detail string
 	// After is the least delay before the next attempt; 0 means the policy's backoff. Only for Retry.
 	After time.Duration
+	// Wait says why the item waits, if that is on purpose and no failure. Only for Retry.
+	Wait machine.Wait
 	// Pause is how long the provider asked to wait, 0 if it didn't. Only with RateLimited.
 	Pause time.Duration
 	// All reports whether the provider asked for fewer calls in general, rather than perhaps for fewer for the item's

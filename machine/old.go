@@ -16,7 +16,7 @@ import (
 
 // The codes in last_error of old items.
 const (
-	// CodeAwaitingSums: the item is pending, and a relay is asking the provider about it.
+	// CodeAwaitingSums: the item is pending, and a relay is asking the provider about it. It is also the Wait.Reason.
 	CodeAwaitingSums = "awaiting_sums"
 	// CodeUnverified: the item is uncertain, since the provider's sums can't tell whether it has the item.
 	CodeUnverified = "unverified"
@@ -138,14 +138,16 @@ UPDATE weir.deliveries d
    SET from_state = 'pending',
        cleared_at = $2,
        streamed = CASE WHEN d.first_attempt_at IS NOT NULL THEN d.streamed END,
-       next_attempt_at = clock_timestamp(),
-       last_error = CASE WHEN NOT starts_with(d.last_error, '` + CodeAwaitingSums + `') THEN d.last_error END
+       next_attempt_at = CASE WHEN d.wait_reason <> '` + CodeAwaitingSums + `' THEN d.next_attempt_at ELSE clock_timestamp() END,
+       wait_reason = nullif(d.wait_reason, '` + CodeAwaitingSums + `'),
+       last_error = CASE WHEN d.wait_reason IS DISTINCT FROM '` + CodeAwaitingSums + `' THEN d.last_error END
   FROM found
  WHERE d.id = ANY (ARRAY[found.id])
    AND d.state = 'pending'
 RETURNING d.id`
 
-// Clear records that the provider didn't have the items, and makes them due (T13). It returns the ids that it changed.
+// Clear records that the provider didn't have the items, and makes them due unless they wait for something else (T13).
+// It returns the ids that it changed.
 //
 // If the database refuses some rows, the others are changed, and the error names those.
 func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {

@@ -23,7 +23,7 @@ const openFromSQL = `
          FROM (SELECT key COLLATE "C", value::bigint, lead(key, 1, '~') OVER (ORDER BY key COLLATE "C")
                  FROM json_each_text($1::text::json)) l (name, start, below)
         CROSS JOIN LATERAL (
-              SELECT id, exporter, state, last_error
+              SELECT id, exporter, state, last_error, wait_reason
                 FROM weir.deliveries
                WHERE open AND (exporter, id) >= (l.name, l.start) AND exporter < l.below
                ORDER BY exporter, id
@@ -44,11 +44,11 @@ type OldItems struct {
 }
 
 const oldItemsSQL = `
-SELECT exporter, split_part(last_error, ':', 1), count(*), min(last_error)
-  FROM (SELECT exporter, last_error FROM (` + openFromSQL + `) o WHERE state = 'pending'
+SELECT exporter, code, count(*), min(last_error)
+  FROM (SELECT exporter, wait_reason AS code, last_error FROM (` + openFromSQL + `) o WHERE state = 'pending'
          UNION ALL
-        SELECT exporter, last_error FROM weir.deliveries WHERE attention AND state = 'uncertain') d
- WHERE split_part(last_error, ':', 1) IN ('` + CodeAwaitingSums + `', '` + CodeUnverified + `', '` + CodeAlreadyCounted + `')
+        SELECT exporter, split_part(last_error, ':', 1), last_error FROM weir.deliveries WHERE attention AND state = 'uncertain') d
+ WHERE code IN ('` + CodeAwaitingSums + `', '` + CodeUnverified + `', '` + CodeAlreadyCounted + `')
  GROUP BY 1, 2
  ORDER BY 1, 2`
 

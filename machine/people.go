@@ -33,6 +33,8 @@ const requeueSQL = seenSQL + `changed AS (
        SET state = 'pending',
            from_state = 'quarantined',
            next_attempt_at = clock_timestamp(),
+           wait_reason = NULL,
+           wait_key = NULL,
            quarantine_reason = NULL,
            last_error = NULL
       FROM seen s

@@ -34,8 +34,8 @@ func statements() []planned {
 	gaps, gapTypes := `, '{[2026-01-01,2026-01-02)}', '{}'`, `, tstzmultirange, tstzmultirange`
 	all := []planned{
 		{"accept", sql["accept"], `bigint[], bigint[], text[], text`, `'{1,2}', '{1,1}', '{a,b}', ''`, false},
-		{"retry", sql["retry"], `bigint[], bigint[], text[], integer[], boolean[], float8[], integer, float8, text`,
-			`'{1}', '{1}', '{c}', '{0}', '{f}', '{5}', 20, 82800, ''`, false},
+		{"retry", sql["retry"], `bigint[], bigint[], text[], integer[], boolean[], float8[], text[], text[], integer, float8, text`,
+			`'{1}', '{1}', '{c}', '{0}', '{f}', '{5}', '{}', '{}', 20, 82800, ''`, false},
 		{"doubt", sql["doubt"], `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
 		{"reject", sql["reject"], `bigint[], bigint[], text[], text`, `'{1}', '{1}', '{c}', ''`, false},
 		{"quarantine", sql["quarantine"], `bigint[], bigint[], text[], boolean[], text[], text`, `'{1}', '{1}', '{c}', '{t}', '{r}', ''`, false},

@@ -41,6 +41,8 @@ type Record struct {
 	AbandonReason      *string     `json:"abandon_reason,omitempty"`
 	Now                time.Time   `json:"-"`
 
+	// WaitReason is the Wait.Reason of a pending item.
+	WaitReason string `json:"-"`
 	// UnseenAttemptAt is since when another copy of the database may have sent an item that this copy never attempted.
 	UnseenAttemptAt *time.Time `json:"unseen_attempt_at,omitempty"`
 	// RejectedOnWord reports that a person has rejected the item when it was uncertain, without evidence.
@@ -111,10 +113,13 @@ func (p PayloadText) MarshalJSON() ([]byte, error) { return json.RawMessage(p).M
 func (p *PayloadText) UnmarshalJSON(b []byte) error { return (*json.RawMessage)(p).UnmarshalJSON(b) }
 
 // RecordsSQL selects Records. Its verbs are for the payload, for FROM and WHERE, for the order and for the limit.
+// d may be a packed item, which has no column wait_reason.
 var RecordsSQL = `
 SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version,
        'weir_' || encode(o.identity, 'hex') AS identifier, %s AS payload, o.order_key, o.source, o.traceparent, o.inserted_at,
        d.from_state, d.attempts, d.next_attempt_at, d.first_attempt_at, d.lease_owner, d.lease_expires_at, d.lease_token,
        d.provider_ref, d.accepted_at, d.confirmed_at, d.last_error, d.quarantine_reason, d.abandoned_at, d.abandoned_by,
-       d.abandon_reason, clock_timestamp() AS now, ` + billedSQL + `
+       d.abandon_reason, clock_timestamp() AS now,
+       coalesce(CASE WHEN d.state = 'pending' THEN (SELECT w.wait_reason FROM weir.deliveries w WHERE w.id = d.id) END, '') AS wait_reason,
+       ` + billedSQL + `
 %s%s LIMIT %d`

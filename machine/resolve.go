@@ -157,6 +157,8 @@ WITH named AS MATERIALIZED (
                                    ELSE coalesce(d.first_attempt_at, n.inserted_at) END,
            cleared_at = CASE WHEN n.state = 'pending' AND n.anew THEN clock_timestamp() ELSE d.cleared_at END,
            next_attempt_at = CASE n.state WHEN 'pending' THEN clock_timestamp() ELSE d.next_attempt_at END,
+           wait_reason = NULL,
+           wait_key = NULL,
            accepted_at = CASE n.state WHEN 'accepted' THEN clock_timestamp() END,
            provider_ref = CASE WHEN (n.state = 'accepted' OR n.state = 'pending' AND n.basis <> 'evidence') AND ` + exposedSQL + `
                                THEN '` + lostcommits.PerhapsDuplicate + `' END

@@ -67,6 +67,7 @@ type Postponement struct {
 	Delay time.Duration // until it is due again
 	Cost  Cost          // whether the attempt counts
 	First bool          // Item.FirstAttempt: with Unsent, the horizon is undone too
+	Wait  Wait          // why it waits, if that is on purpose
 }
 
 // Postponed is an item and the state that Retry gave it.
@@ -86,6 +87,8 @@ func (s *Store) Retry(ctx context.Context, settles []Postponement) ([]Postponed,
 		{"refunds", column(settles, (*Postponement).refund)},
 		{"undos", column(settles, func(p *Postponement) bool { return p.First && p.Cost == Unsent })},
 		{"delays", column(settles, func(p *Postponement) float64 { return toSeconds(p.Delay) })},
+		{"wait_reasons", column(settles, func(p *Postponement) string { return p.Wait.Reason })},
+		{"wait_keys", column(settles, func(p *Postponement) string { return p.Wait.Key })},
 		{"max_attempts", s.policy.MaxAttempts},
 		{"horizon_seconds", toSeconds(s.policy.Horizon)},
 		{"history", s.home.History},

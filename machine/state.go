@@ -65,7 +65,7 @@ const (
 	EndLease      Event = "end-lease"      // a relay ends the lease early, since nobody will write the outcome
 	Clear         Event = "clear"          // it is old, and the provider's sums lack it
 	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
-	Hurry         Event = "hurry"          // a person ends its wait for the next attempt
+	Hurry         Event = "hurry"          // a person, or the end of a hold, ends its wait
 )
 
 // None is the state before Enqueue and Stage, when there is no row yet.

@@ -39,7 +39,9 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 		case exporter.Retry:
 			delay := retryDelay(item, o, policy)
 			s.delays[item.ID] = delay
-			s.retry = append(s.retry, machine.Postponement{Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: item.FirstAttempt})
+			s.retry = append(s.retry, machine.Postponement{
+				Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: undoesClaim(item, o), Wait: o.Wait,
+			})
 		case exporter.Rejected:
 			s.reject = append(s.reject, machine.Failure{Ref: ref, Cause: cause})
 		case exporter.Quarantined:
@@ -49,6 +51,13 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 		}
 	}
 	return s
+}
+
+// undoesClaim reports whether a retry that sent nothing also takes back the item's first attempt. After a failover, a claim
+// records the attempt that another copy of the database may have made. An item that waits on purpose gives that back, so
+// the provider's sums can still clear it after its horizon. Its next claim records the attempt again.
+func undoesClaim(item *machine.Item, o *exporter.Outcome) bool {
+	return item.FirstAttempt || item.Untried && o.Wait.Reason != ""
 }
 
 // told marks the accepted items that aren't duplicates as new, if the destination reports duplicates. A stream never does.

@@ -106,7 +106,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 			continue
 		}
 		usage := doubled.Usage{Customer: v.CustomerID, Meter: v.EventType, Value: v.Properties["value"], At: v.Timestamp}
-		if held := doubled.Hold(e.doubled, &items[i], usage); held != nil {
+		if held := doubled.Hold(e.doubled, usage); held != nil {
 			outcomes[i] = *held
 			continue
 		}

@@ -79,7 +79,7 @@ func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identi
 	case machine.Rejected, machine.Quarantined:
 		return 0, quarantine(payload.Problemf("original_ineligible", "%s is %s: there is nothing to correct", identifier, o.State))
 	case machine.Uncertain:
-		return 0, postpone(onpurpose.OriginalUncertain, "waits until a person has resolved "+identifier, uncertainDelay)
+		return 0, waitFor(onpurpose.OriginalUncertain, "waits until a person has resolved "+identifier, uncertainDelay)
 	}
-	return 0, postpone(onpurpose.OriginalOpen, "waits until "+identifier+" has an outcome", 0)
+	return 0, waitFor(onpurpose.OriginalOpen, "waits until "+identifier+" has an outcome", 0)
 }

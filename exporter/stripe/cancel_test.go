@@ -105,6 +105,10 @@ func TestOriginals(t *testing.T) {
 			if held.Kind == exporter.Retry && (held.Cost != machine.Unsent || held.Health != exporter.NotCalled) {
 				t.Errorf("outcome %+v: nothing was sent", held)
 			}
+			waits := tt.code == "original_open" || tt.code == "original_uncertain"
+			if waits != (held.Wait.Reason != "") || waits && held.Wait.Reason != tt.code {
+				t.Errorf("outcome %+v has the wrong reason to wait", held)
+			}
 		})
 	}
 	t.Run("cancel, a resend leaves the window to Stripe", func(t *testing.T) {

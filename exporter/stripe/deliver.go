@@ -86,7 +86,7 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	if held := checkTimestamp(time.Unix(ev.Timestamp, 0), item.ClaimedAt); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}
-	if held := e.admitSubscriptions(item, ev); held != nil {
+	if held := e.admitSubscriptions(ev); held != nil {
 		return nil, held
 	}
 	if held := e.admitMeter(ctx, item, ev); held != nil && !e.sendsAnyway(item, held) {

@@ -67,7 +67,7 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 	if earlier == nil || earlier.ID == e.order.lastAccepted(ev) {
 		return nil
 	}
-	held := postpone(onpurpose.EarlierLevel, "waits for an earlier item of its customer, since the meter bills the last value", 0)
+	held := waitFor(onpurpose.EarlierLevel, "waits for an earlier item of its customer, since the meter bills the last value", 0)
 	held.After = earlier.DueIn + levelRecheck // without jitter, so that those who wait are due in their order
 	return held
 }

@@ -21,6 +21,13 @@ func postpone(code, detail string, after time.Duration) *exporter.Outcome {
 	}
 }
 
+// waitFor retries an item that waits on purpose, for one of the reasons in package onpurpose.
+func waitFor(reason, detail string, after time.Duration) *exporter.Outcome {
+	held := postpone(reason, detail, after)
+	held.Wait.Reason = reason
+	return held
+}
+
 // pauseLane retries an item once a person has fixed the lane: the item is not at fault.
 func pauseLane(p *payload.Problem) *exporter.Outcome {
 	return &exporter.Outcome{
@@ -57,10 +64,9 @@ func checkTimestamp(t, now time.Time) *exporter.Outcome {
 	if early <= 0 {
 		return nil
 	}
-	return &exporter.Outcome{
-		Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, After: early + time.Second,
-		Code: onpurpose.DatedAhead, Detail: "the usage of " + t.UTC().Format(time.RFC3339) + " is in the future: it is sent when its time comes",
-	}
+	held := waitFor(onpurpose.DatedAhead, "the usage of "+t.UTC().Format(time.RFC3339)+" is in the future: it is sent when its time comes", 0)
+	held.After = early + time.Second // without jitter
+	return held
 }
 
 // codes are the codes of outcomes that no rule names: problems that weir finds before it sends an item, and those of
@@ -73,8 +79,8 @@ var codes = []string{
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
 	"payload_invalid", "period_buffered", "timestamp_window",
 	// Waiting, or not sent again.
-	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", "two_subscriptions", codeUnvouched,
-	onpurpose.OriginalOpen, onpurpose.OriginalUncertain, onpurpose.EarlierLevel, onpurpose.DatedAhead,
+	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", codeUnvouched,
+	onpurpose.OriginalOpen, onpurpose.OriginalUncertain, onpurpose.EarlierLevel, onpurpose.DatedAhead, onpurpose.TwoSubscriptions,
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",
 	"parameter_unknown", "rate_limit", "resource_missing", "secret_key_required",

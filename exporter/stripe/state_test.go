@@ -73,7 +73,9 @@ func settle(ctx context.Context, s *machine.Store, item *machine.Item, o exporte
 		if delay == 0 {
 			delay = s.Policy().Backoff(item.Attempts)
 		}
-		_, err = s.Retry(ctx, []machine.Postponement{{Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: item.FirstAttempt}})
+		_, err = s.Retry(ctx, []machine.Postponement{
+			{Ref: ref, Cause: cause, Delay: delay, Cost: o.Cost, First: item.FirstAttempt, Wait: o.Wait},
+		})
 	case exporter.Uncertain:
 		_, err = s.Doubt(ctx, []machine.Failure{{Ref: ref, Cause: cause}})
 	case exporter.Rejected:

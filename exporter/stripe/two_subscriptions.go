@@ -6,7 +6,6 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/providers/doubled"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Holding returns an Exporter that keeps usage back while twice reports that two subscriptions would bill it. It
@@ -19,7 +18,7 @@ func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool
 }
 
 // admitSubscriptions returns an outcome if the event would be billed twice.
-func (e *Exporter) admitSubscriptions(item *machine.Item, ev *payload.Event) *exporter.Outcome {
+func (e *Exporter) admitSubscriptions(ev *payload.Event) *exporter.Outcome {
 	usage := doubled.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: ev.Value, At: time.Unix(ev.Timestamp, 0)}
-	return doubled.Hold(e.doubled, item, usage)
+	return doubled.Hold(e.doubled, usage)
 }

@@ -11,13 +11,16 @@ UPDATE weir.deliveries d
        mapping_id = CASE WHEN s.undo THEN NULL ELSE d.mapping_id END,
        streamed = CASE WHEN s.undo THEN nullif(d.streamed, true) ELSE d.streamed END, -- see route.go
        next_attempt_at = clock_timestamp() + s.delay * interval '1 second',
+       wait_reason = nullif(s.wait_reason, ''),
+       wait_key = nullif(s.wait_key, ''),
        lease_owner = NULL,
        lease_expires_at = NULL,
        last_error = CASE WHEN :attempts_exhausted THEN 'attempts exhausted: ' || s.cause
                          WHEN :horizon_reached THEN 'horizon reached: ' || s.cause
                          ELSE s.cause END
-  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :refunds::integer[], :undos::boolean[], :delays::float8[])
-       AS s (id, token, cause, refund, undo, delay)
+  FROM unnest(:ids::bigint[], :tokens::bigint[], :causes::text[], :refunds::integer[], :undos::boolean[], :delays::float8[],
+              :wait_reasons::text[], :wait_keys::text[])
+       AS s (id, token, cause, refund, undo, delay, wait_reason, wait_key)
  WHERE d.id = ANY (ARRAY[s.id])
    AND d.lease_token = s.token
    AND d.state = 'leased'
@@ -29,6 +32,7 @@ d.attempts - s.refund >= :max_attempts
 
 -- part: horizon_reached
 NOT s.undo
+AND s.wait_key = '' -- such a wait may end at any time
 AND clock_timestamp() + s.delay * interval '1 second' > d.first_attempt_at + :horizon_seconds * interval '1 second'
 
 -- part: doubt

@@ -24,7 +24,7 @@ func Advice(r *machine.Record, fate Fate) []string {
 	switch r.State {
 	case machine.Pending:
 		hold := command("hold it back", "hold %d", r.ID)
-		if onpurpose.Parked(r) {
+		if onpurpose.Doubled(r) {
 			return []string{"Relays send it once only one subscription or price would bill it. To see what that needs:",
 				command("", "status"), hold}
 		}

@@ -36,7 +36,7 @@ func (db *Database) nextWithControls(ctx context.Context, r *machine.Record, fat
 	if p := controls[r.Exporter].Pause; p != nil {
 		return []string{"Its lane is " + PauseWords(p) + ".", command("", "resume %s", sanitize.Argument(r.Exporter))}
 	}
-	if onpurpose.Parked(r) {
+	if onpurpose.Doubled(r) {
 		return Advice(r, fate)
 	}
 	lines := db.next(ctx, r, fate)

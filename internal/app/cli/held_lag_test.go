@@ -30,10 +30,10 @@ func TestHeldUsageIsNoLagAndHidesNone(t *testing.T) {
 			w := watchRelay(d.cli)
 			now := time.Since(d.zero)
 			record(d, now, "twice", 600)
-			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
+			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.DoubledSQL)
 			record(d, now, "twice", 5)
 			awaitTrue(t, d.db, `SELECT FROM weir.windows WHERE total = 605 AND early_at < now() - interval '2 seconds'
-				UNION ALL SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL+` HAVING count(*) = 2`)
+				UNION ALL SELECT FROM weir.deliveries d WHERE `+onpurpose.DoubledSQL+` HAVING count(*) = 2`)
 			d.db.Exec(t, anHourPassesSQL)
 
 			d.db.Exec(t, `
@@ -66,8 +66,8 @@ func TestUsageThatIsHeldBetweenRoundsIsShownOnceWithItsAmount(t *testing.T) {
 			d.env = append(d.env, "WEIR_RECONCILE_INTERVAL=1h")
 			w := watchRelay(d.cli)
 			record(d, time.Since(d.zero), "twice", 100)
-			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
-			record(d, time.Since(d.zero), "twice", 200) // as raw usage, it gathers behind the parked item
+			awaitTrue(t, d.db, `SELECT FROM weir.deliveries d WHERE `+onpurpose.DoubledSQL)
+			record(d, time.Since(d.zero), "twice", 200) // as raw usage, it gathers behind the held item
 			d.db.Exec(t, anHourPassesSQL)
 			pgtest.Eventually(t, 2*time.Minute, func() error {
 				queue := w.get(w.console + "/queue")

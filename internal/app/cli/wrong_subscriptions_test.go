@@ -264,7 +264,7 @@ func TestUsageWithoutASubscriptionIsNoInvoiceLine(t *testing.T) {
 }
 
 // No relay claims a held item again until its hold ends, and then nobody has to.
-func TestHeldItemsAreParkedUntilOneSubscriptionIsLeft(t *testing.T) {
+func TestHeldItemsWaitUntilOneSubscriptionIsLeft(t *testing.T) {
 	d := newFirstDay(t, readmeMeters)
 	d.subscribe(0, "other", "flexible", "tokens")
 	d.subscribe(0, "twice", "flexible", "tokens")
@@ -273,18 +273,18 @@ func TestHeldItemsAreParkedUntilOneSubscriptionIsLeft(t *testing.T) {
 	d.enqueueTokens(2*time.Hour, "twice", 5)
 	d.enqueueTokens(2*time.Hour, "other", 50)
 	d.work()
-	const parkedSQL = `SELECT string_agg(id || ' ' || lease_token, ', ' ORDER BY id) FROM weir.deliveries d WHERE ` + onpurpose.ParkedSQL
-	var parked string
-	if err := d.db.Pool().QueryRow(t.Context(), parkedSQL).Scan(&parked); err != nil {
+	const heldSQL = `SELECT string_agg(id || ' ' || lease_token, ', ' ORDER BY id) FROM weir.deliveries d WHERE ` + onpurpose.DoubledSQL
+	var held string
+	if err := d.db.Pool().QueryRow(t.Context(), heldSQL).Scan(&held); err != nil {
 		t.Fatal(err)
 	}
 	d.run("show", "1").wants(exitOK, "once only one subscription or price would bill it")
 	d.work()
-	d.has(parked, parkedSQL) // each claim raises the token
+	d.has(held, heldSQL) // each claim raises the token
 
-	d.db.Exec(t, retrySQL+` AND id = 2`) // as the last release has left it
+	d.retry("2")
 	d.work()
-	d.has("2", `SELECT count(*)::text FROM weir.deliveries d WHERE `+onpurpose.ParkedSQL)
+	d.has("2", `SELECT count(*)::text FROM weir.deliveries d WHERE `+onpurpose.DoubledSQL)
 	d.has("cus_other 50", sentSQL)
 
 	d.ask(recently, http.MethodDelete, "/v1/subscriptions/"+second.ID, "")

@@ -42,7 +42,7 @@ END $$`)
 	if read := pagesRead(t, tx) - before; err != nil || len(backlogs) != 3 || read > 15 {
 		t.Fatalf("got %+v from %d pages, %v", backlogs, read, err)
 	}
-	const await = `UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums' WHERE id > 1000`
+	const await = `UPDATE weir.deliveries SET from_state = state, wait_reason = 'awaiting_sums', last_error = 'awaiting_sums' WHERE id > 1000`
 	if _, err := tx.Exec(ctx, await); err != nil {
 		t.Fatal(err)
 	}

@@ -226,7 +226,7 @@ type Backlog struct {
 	Open int64 `json:"open,omitempty"`
 	// HaltedBy is the item behind which the lane stands still until a person has settled it, or 0.
 	HaltedBy int64 `json:"halted_by,omitempty"`
-	// Doubled reports that First is parked, since two subscriptions would bill it.
+	// Doubled reports that First waits, since two subscriptions would bill it.
 	Doubled bool `json:"doubled,omitempty"`
 	// Streamed reports that First has gone to the provider's stream, so that no single call may repeat it.
 	Streamed bool `json:"streamed,omitempty"`
@@ -271,8 +271,8 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closing.AtSQL + ` AS closes
         WHERE o.id = (` + openSQL + ` LIMIT 1)
         LIMIT 1) u ON true
   LEFT JOIN LATERAL (
-       SELECT starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') AS awaits_sums,
-              ` + onpurpose.ParkedSQL + ` AS doubled,
+       SELECT d.wait_reason = '` + machine.CodeAwaitingSums + `' AS awaits_sums,
+              ` + onpurpose.DoubledSQL + ` AS doubled,
               d.streamed AND d.first_attempt_at IS NOT NULL AS streamed
          FROM weir.deliveries d
         WHERE d.id = u.id

@@ -31,7 +31,7 @@ INSERT INTO weir.edges (tenant_key, at) VALUES ('a', date_trunc('second', now())
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, due_at)
 VALUES ('a', '1', 'test', '1', '{}', now()), ('b', '2', 'test', '1', '{}', now() - interval '`+c.waited+`'),
        ('a', '3', 'test', '1', '{}', now() - interval '7 minutes');
-UPDATE weir.deliveries SET from_state = state, last_error = 'awaiting_sums: why' WHERE id < 3`)
+UPDATE weir.deliveries SET from_state = state, wait_reason = 'awaiting_sums', last_error = 'awaiting_sums: why' WHERE id < 3`)
 			pool := relaytest.Pool(t, db)
 			found := problem.Find(t.Context(), Sources(pool, &config.Config{}, "")...)
 			if len(found) != 1 {

@@ -53,7 +53,7 @@ SELECT CASE WHEN c.finalized THEN c.closes ELSE least(c.closes, e.ended + $2 * i
 
 // OpenItemsSQL is the first $4 open items of lane $1, from the id $3 on.
 const OpenItemsSQL = `
-SELECT d.id, starts_with(d.last_error, '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits, ` + onpurpose.OnPurposeSQL + ` AS held
+SELECT d.id, (d.wait_reason = '` + machine.CodeAwaitingSums + `') IS TRUE AS awaits, ` + onpurpose.OnPurposeSQL + ` AS held
   FROM weir.deliveries d
  WHERE d.open AND (d.exporter, d.id) >= ($1::text, $3::bigint) AND d.exporter <= $1::text
  ORDER BY d.exporter, d.id

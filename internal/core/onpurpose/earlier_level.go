@@ -20,7 +20,7 @@ type Level struct {
 // Earlier is an open item of the same customer and meter.
 type Earlier struct {
 	ID    int64
-	DueIn time.Duration // 0 if it is due, or in flight; a minute if it is parked
+	DueIn time.Duration // 0 if it is due, or in flight; a minute if it is doubled
 }
 
 // openBeforeSQL reads the customer's items backwards, no further than to the lane's oldest open one. It stops at an
@@ -28,7 +28,7 @@ type Earlier struct {
 // that is still far, keep nobody back. So those that were dated ahead ($9) have been overtaken, and look further.
 const openBeforeSQL = `
 SELECT id, extract(epoch FROM greatest(next_attempt_at - clock_timestamp(), '0'))::float8
-  FROM (SELECT o.id, d.open, CASE WHEN ` + ParkedSQL + ` THEN now() + interval '1 minute' ELSE d.next_attempt_at END AS next_attempt_at
+  FROM (SELECT o.id, d.open, CASE WHEN ` + DoubledSQL + ` THEN now() + interval '1 minute' ELSE d.next_attempt_at END AS next_attempt_at
           FROM weir.outbox o,
                LATERAL (SELECT * FROM weir.deliveries WHERE id = o.id OFFSET 0) d
          WHERE o.payload ? 'customer'
@@ -44,7 +44,7 @@ SELECT id, extract(epoch FROM greatest(next_attempt_at - clock_timestamp(), '0')
            AND o.id < $1
            AND (o.exporter, o.destination_account, o.mode, o.payload ->> 'customer') = ($3, $4, $5, $6)
            AND (o.payload ->> 'meter' = $7 OR o.payload ->> 'feature' = ANY ($8::text[]))
-           AND CASE WHEN d.open THEN (` + codeSQL + ` = '` + DatedAhead + `'
+           AND CASE WHEN d.open THEN (d.wait_reason = '` + DatedAhead + `'
                                       AND d.next_attempt_at > now() + interval '1 minute') IS NOT TRUE
                     ELSE d.accepted_at IS NOT NULL AND NOT $9 END
          ORDER BY o.inserted_at DESC, o.id DESC

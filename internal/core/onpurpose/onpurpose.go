@@ -9,23 +9,21 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// The codes of the outcomes with which an exporter makes an item wait on purpose. Only this package recognises them.
+// The reasons for which an exporter makes an item wait: see machine.Wait. Each is also the code of that outcome.
 const (
 	OriginalOpen      = "original_open"      // a correction waits for its original's outcome,
 	OriginalUncertain = "original_uncertain" // or for the person who resolves that
 	EarlierLevel      = "earlier_level"      // a level waits for the one before it
 	DatedAhead        = "timestamp_ahead"    // usage waits for its time
+	TwoSubscriptions  = "two_subscriptions"  // usage waits until only one subscription would bill it
 )
 
-// codeSQL is machine.Record.Code for the open item d. The wording that follows the code doesn't matter.
-const codeSQL = `split_part(d.last_error, ':', 1)`
-
-// OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A parked one does. A correction does until
+// OnPurposeSQL reports whether the item d of weir.deliveries waits on purpose. A doubled one does. A correction does until
 // its original has an outcome: if that is late, the original is the lag. So does a level for the one before it. If no
 // relay looks at one of those on time, it is late like any other.
 const OnPurposeSQL = `
-(` + ParkedSQL + `
- OR d.open AND ` + codeSQL + ` IN ('` + OriginalOpen + `', '` + OriginalUncertain + `', '` + EarlierLevel + `')
+(` + DoubledSQL + `
+ OR d.open AND d.wait_reason IN ('` + OriginalOpen + `', '` + OriginalUncertain + `', '` + EarlierLevel + `')
     AND d.next_attempt_at > now() - interval '5 minutes') IS TRUE`
 
 // lagSQL reads the items that wait on purpose, and one more.

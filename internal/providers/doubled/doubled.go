@@ -12,9 +12,6 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Code is that of a held item.
-const Code = "two_subscriptions"
-
 // Test reports whether a customer's usage of a meter at some time would be billed twice. With nil, none would.
 type Test = func(customer, meter string, at time.Time) bool
 
@@ -25,18 +22,21 @@ type Usage struct {
 	At              time.Time
 }
 
-// Hold returns an outcome that parks an item if its usage would be billed twice, and otherwise nil. A credit is sent, and
-// so is an item that the provider may already have: only a repeat can tell.
-func Hold(twice Test, item *machine.Item, u Usage) *exporter.Outcome {
-	if twice == nil || !item.FirstAttempt || strings.HasPrefix(u.Value, "-") || !twice(u.Customer, u.Meter, u.At) {
+// Hold returns an outcome that keeps an item back if its usage would be billed twice, and otherwise nil. A credit is sent.
+//
+// An item that may have been sent before is kept back too, as after a timeout, a crash or a failover. If the provider
+// lacks the item, a repeat would be billed twice.
+func Hold(twice Test, u Usage) *exporter.Outcome {
+	if twice == nil || strings.HasPrefix(u.Value, "-") || !twice(u.Customer, u.Meter, u.At) {
 		return nil
 	}
 	return &exporter.Outcome{
 		Kind:   exporter.Retry,
 		Health: exporter.NotCalled,
 		Cost:   machine.Unsent,
-		After:  onpurpose.Park,
-		Code:   Code,
+		After:  machine.Indefinitely,
+		Wait:   machine.Wait{Reason: onpurpose.TwoSubscriptions, Key: onpurpose.HoldKey(u.Customer, u.Meter)},
+		Code:   onpurpose.TwoSubscriptions,
 		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would each bill it; it is sent once one " +
 			"is gone, and no draft invoice of theirs can take it"),
 	}

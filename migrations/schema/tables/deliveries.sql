@@ -45,6 +45,10 @@ CREATE TABLE weir.deliveries (
     streamed          boolean,                                               -- its route to Stripe, which every repeat takes; NULL: none yet
     inherited         boolean,                                               -- true: release 0.1.0 enqueued it
 
+    -- These two are only valid while the item is open. Every transition to pending writes them.
+    wait_reason       text,                                                  -- why it waits on purpose; NULL: it doesn't
+    wait_key          text,                                                  -- what must end before it is due; NULL: only its delay
+
     CONSTRAINT deliveries_pkey PRIMARY KEY (id) WITH (fillfactor=100) -- it grows at its end, so full pages save splits
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
 

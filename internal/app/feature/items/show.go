@@ -75,7 +75,7 @@ func printItem(w kit.Text, it *admin.Item) {
 	add("source", text(it.Source))
 	add("traceparent", text(it.Traceparent))
 	add("inserted", when(&it.InsertedAt))
-	if it.State == machine.Pending && !onpurpose.Parked(it.Record) {
+	if it.State == machine.Pending && !onpurpose.Doubled(it.Record) {
 		add("due", when(&it.NextAttemptAt))
 	}
 	attempts := fmt.Sprint(it.Attempts)

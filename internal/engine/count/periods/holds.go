@@ -114,8 +114,8 @@ func (r *round) noteReleases(ctx context.Context, before []Hold) error {
 	return fetch.Wrap("record that held usage is released", err)
 }
 
-// Holds is a relay's copy of the holds of all lanes, so that sending needs no statement. A lane parks the items that they
-// cover (see package onpurpose), and Release ends that. It is safe for concurrent use.
+// Holds is a relay's copy of the holds of all lanes, so that sending needs no statement. The items that they cover wait
+// (see package onpurpose) until Release ends that. It is safe for concurrent use.
 type Holds struct {
 	since atomic.Pointer[map[[3]string]time.Time] // by lane, customer and event
 
@@ -146,9 +146,9 @@ func (h *Holds) Set(states []State) {
 }
 
 const (
-	// parkingTakes is how long a relay may need to save that it has parked an item.
-	parkingTakes = 5 * time.Minute
-	// releaseEvery is the pause between searches otherwise. They find what a relay has parked just before it died.
+	// savingTakes is how long a relay may need to save that an item waits.
+	savingTakes = 5 * time.Minute
+	// releaseEvery is the pause between searches otherwise. They find what a relay has held just before it died.
 	releaseEvery = time.Hour
 )
 
@@ -156,42 +156,48 @@ const (
 func (h *Holds) ReleaseDue() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return time.Since(h.released) > releaseEvery || h.released.Before(h.ended.Add(parkingTakes))
+	return time.Since(h.released) > releaseEvery || h.released.Before(h.ended.Add(savingTakes))
 }
 
-// unheldSQL returns the parked items of the lanes $1 that no hold names. A lane judges each of them again, and parks
-// one that has a feature in place of its meter again if need be.
+// unheldSQL returns the doubled items of the lane $1 whose hold isn't among the keys $2.
 const unheldSQL = `
 SELECT d.id
-  FROM unnest($1::text[]) l (lane),
-       LATERAL (SELECT d.id FROM weir.deliveries d
-                 WHERE d.open AND d.exporter BETWEEN l.lane AND l.lane AND ` + onpurpose.ParkedSQL + `
-                 ORDER BY d.exporter, d.id) d
- WHERE (SELECT ($2::text::jsonb -> l.lane -> (o.payload ->> 'customer')) ? (o.payload ->> 'meter')
-          FROM weir.outbox o
-         WHERE o.id = d.id) IS NOT TRUE`
+  FROM weir.deliveries d
+ WHERE d.open AND d.exporter BETWEEN $1::text AND $1::text AND ` + onpurpose.DoubledSQL + `
+   AND ($2::text::jsonb ? d.wait_key) IS NOT TRUE
+ ORDER BY d.exporter, d.id`
 
 var releaser = machine.Operator{Actor: "weir", Reason: "two subscriptions may no longer bill it"}
 
 // releasedAtOnce is how many items one transaction makes due.
 const releasedAtOnce = 1000
 
-// Release makes the parked items of some lanes due whose hold has ended, if a search is due. Call it after Set.
+// Release makes the doubled items of some lanes due whose hold has ended, if a search is due. Call it after Set.
 func (h *Holds) Release(ctx context.Context, db machine.DB, lanes []string) error {
 	if !h.ReleaseDue() {
 		return nil
 	}
 	began := time.Now()
-	events := map[string]map[string][]string{} // by lane and customer
-	for key := range *h.since.Load() {
-		lane, customer := key[0], key[1]
-		if events[lane] == nil {
-			events[lane] = map[string][]string{}
+	for _, lane := range lanes {
+		if err := h.releaseLane(ctx, db, lane); err != nil {
+			return err
 		}
-		events[lane][customer] = append(events[lane][customer], key[2])
 	}
-	held, _ := json.Marshal(events) // names can't fail
-	ids, err := fetch.Values[int64](ctx, db, "look for items whose hold has ended", unheldSQL, lanes, string(held))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.released = began
+	return nil
+}
+
+func (h *Holds) releaseLane(ctx context.Context, db machine.DB, lane string) error {
+	keys := map[string]bool{} // Postgres searches an object's keys faster than an array
+	for hold := range *h.since.Load() {
+		if hold[0] == lane {
+			keys[onpurpose.HoldKey(hold[1], hold[2])] = true
+		}
+	}
+	held, _ := json.Marshal(keys) // names can't fail
+	ids, err := fetch.Values[int64](ctx, db, "look for items whose hold has ended", unheldSQL, lane, string(held))
 	if err != nil {
 		return err
 	}
@@ -200,9 +206,6 @@ func (h *Holds) Release(ctx context.Context, db machine.DB, lanes []string) erro
 			return err
 		}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.released = began
 	return nil
 }
 

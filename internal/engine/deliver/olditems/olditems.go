@@ -86,7 +86,7 @@ func (k *Keeper) ageIn(home machine.Home) machine.Age {
 	return machine.Age{Memory: k.memory, Absent: home.Absent, LostUntil: home.LostUntil, MayOverflow: k.lane.MayOverflow}
 }
 
-// Holds returns the outcome of an item that is too old to be sent. It may change it.FirstAttempt.
+// Holds returns the outcome of an item that is too old to be sent.
 func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	// If this database has sent it, and may not repeat that, the item is uncertain in any case.
 	if k == nil || it.PastHorizon && !it.Untried {
@@ -117,12 +117,12 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	case k.found <- struct{}{}:
 	default:
 	}
-	it.FirstAttempt = it.Untried // so that the hand-back undoes all of the claim
 	return exporter.Outcome{
 		Kind:   exporter.Retry,
 		Health: exporter.NotCalled,
 		Cost:   machine.Unsent,
 		After:  max(min(oldDelay, k.memory/8), time.Nanosecond),
+		Wait:   machine.Wait{Reason: machine.CodeAwaitingSums},
 		Code:   machine.CodeAwaitingSums,
 		Detail: why,
 	}, true

@@ -36,7 +36,7 @@ SELECT count(*), coalesce(CASE $6::text WHEN 'count' THEN count(value)
          LIMIT $5
         OFFSET 0) items`
 
-// heldWindowsSQL adds up the raw usage that has no item yet. Most of it gathers behind a parked one.
+// heldWindowsSQL adds up the raw usage that has no item yet. Most of it gathers behind a held one.
 const heldWindowsSQL = `
 SELECT coalesce(sum(rest), 0)
   FROM (SELECT w, total - emitted - coalesce(written_off, 0) AS rest
