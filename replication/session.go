@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/core/problem"
 	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
@@ -56,7 +56,7 @@ func (s *Stream) enforceLimit(ctx context.Context, c *connection, slot SlotInfo)
 		return slot, err
 	}
 	s.log.Error("replication: slot dropped, since it retained too much log",
-		"retained_bytes", slot.RetainedBytes, "max_retained_wal", s.config.MaxRetainedWAL, "problem", deliver.SlotGivenUp.Code)
+		"retained_bytes", slot.RetainedBytes, "max_retained_wal", s.config.MaxRetainedWAL, "problem", problem.SlotGivenUp.Code)
 	s.recreateFor = ReasonRetainedWAL
 	return SlotInfo{}, nil
 }
@@ -105,7 +105,7 @@ func (s *Stream) recreate(ctx context.Context, c *connection, source Source, slo
 		s.log.Info("replication: creating the slot", "hint", "this waits for all running transactions")
 	} else {
 		s.log.Error("replication: recreating the slot", "reason", reason, "hint", "no item is lost: weir polls meanwhile, and counts the table again",
-			"problem", deliver.SlotRecreated.Code)
+			"problem", problem.SlotRecreated.Code)
 	}
 	if slot.Exists {
 		if err := c.drop(ctx, source.Slot); err != nil {

@@ -24,7 +24,7 @@ func (f *Flow) noteFailoverEffects(all []problem.Case) {
 		return
 	}
 	for i, p := range all {
-		if p.Is(deliver.SlotRecreated, deliver.StaleOutcomes) {
+		if p.Is(problem.SlotRecreated, deliver.StaleOutcomes) {
 			all[i] = p.As(problem.Note)
 		}
 	}

@@ -68,7 +68,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		if severity == problem.Ticket {
 			fades = TicketNotice
 		}
-		p := add(0, fades, deliver.SlotRecreated, fmt.Sprintf("%s This notice disappears after %.0f minutes.", fix, fades.Minutes()),
+		p := add(0, fades, problem.SlotRecreated, fmt.Sprintf("%s This notice disappears after %.0f minutes.", fix, fades.Minutes()),
 			"has created a new slot (%s). No item is lost.", reason)
 		*p = p.As(severity)
 	}
@@ -77,7 +77,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 			"hasn't read the WAL for over five minutes, and no other relay reads it.")
 	}
 	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
-		add(10*time.Second, 0, deliver.SlotGivenUp, "Items are found by polling until the relay has a new slot. If this lasts, run `weir slot status`.", "doesn't read the WAL: %s.", s.Stream.Reason)
+		add(10*time.Second, 0, problem.SlotGivenUp, "Items are found by polling until the relay has a new slot. If this lasts, run `weir slot status`.", "doesn't read the WAL: %s.", s.Stream.Reason)
 	}
 	if s.Stream.Mode == replication.Standby && s.Stream.LagSeconds > 0 {
 		// The server ends a lost connection after wal_sender_timeout, 20 s by default.

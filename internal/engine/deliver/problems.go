@@ -135,10 +135,6 @@ var (
 		Title: "The stream is 15 minutes behind"})
 	SlotUnsaved = problem.Slots.Declare(kind{Code: "slot.unsaved", Severity: ticket,
 		Title: "The WAL position isn't saved"})
-	SlotGivenUp = problem.Slots.Declare(kind{Code: "slot.stopped", Severity: warning,
-		Title: "A relay has given up its slot"})
-	SlotRecreated = problem.Slots.Declare(kind{Code: "slot.recreated", Severity: ticket,
-		Title: "A relay has created a new slot"})
 	SlotUnused = problem.Slots.Declare(kind{Code: "slot.unused", Severity: ticket,
 		Title: "Nobody reads a slot"})
 	FormerPrimary = problem.Slots.Declare(kind{Code: "slot.former_primary", Severity: note,
