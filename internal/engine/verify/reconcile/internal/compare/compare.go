@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
@@ -13,28 +13,13 @@ import (
 // Plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get
 // no request of their own.
 func Plan(buckets map[lane.Key]*Bucket, skip map[lane.Key]bool) []lane.Request {
-	hours := map[lane.Series][]*Bucket{}
-	for k, b := range buckets {
-		if !skip[k] {
-			hours[lane.SeriesOf(k)] = append(hours[lane.SeriesOf(k)], b)
-		}
-	}
-	var out []lane.Request
-	for s, list := range hours {
-		slices.SortFunc(list, func(a, b *Bucket) int { return a.Hour.Compare(b.Hour) })
-		var current *lane.Request
-		for _, b := range list {
-			hour := b.Hour.Unix()
-			if current == nil || hour >= current.From+lane.MaxHours*3600 {
-				out = append(out, lane.Request{Series: s, From: hour, Oldest: b.Oldest})
-				current = &out[len(out)-1]
+	return lane.Cover(func(yield func(lane.Key, time.Time) bool) {
+		for k, b := range buckets {
+			if !skip[k] && !yield(k, b.Oldest) {
+				return
 			}
-			current.To = hour + 3600
-			current.Oldest = ledger.Earlier(current.Oldest, b.Oldest)
 		}
-	}
-	slices.SortFunc(out, lane.OldestFirst)
-	return out
+	})
 }
 
 // Examine compares the buckets that the responses cover with the total of all databases. With foreign, it includes hours in

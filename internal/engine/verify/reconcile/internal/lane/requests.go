@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
 )
 
@@ -16,6 +19,34 @@ type Request struct {
 	From, To int64 // Unix seconds
 	Oldest   time.Time
 	Items    int // that wait in its hours; only Divide counts them
+}
+
+// Cover covers some buckets with as few requests as possible. waiting has each bucket's key, and since when it has
+// waited. The requests that have waited longest come first.
+func Cover(waiting iter.Seq2[Key, time.Time]) []Request {
+	type bucket struct {
+		hour  int64
+		since time.Time
+	}
+	hours := map[Series][]bucket{}
+	for k, since := range waiting {
+		hours[SeriesOf(k)] = append(hours[SeriesOf(k)], bucket{k.Hour.Unix(), since})
+	}
+	var out []Request
+	for s, list := range hours {
+		slices.SortFunc(list, func(a, b bucket) int { return cmp.Compare(a.hour, b.hour) })
+		var current *Request
+		for _, b := range list {
+			if current == nil || b.hour >= current.From+MaxHours*3600 {
+				out = append(out, Request{Series: s, From: b.hour, Oldest: b.since})
+				current = &out[len(out)-1]
+			}
+			current.To = b.hour + 3600
+			current.Oldest = ledger.Earlier(current.Oldest, b.since)
+		}
+	}
+	slices.SortFunc(out, OldestFirst)
+	return out
 }
 
 // KeysIn returns those keys of a map that a request covers, in order.

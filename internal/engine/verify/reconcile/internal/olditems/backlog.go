@@ -2,6 +2,7 @@ package olditems
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,7 +11,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
@@ -100,13 +100,13 @@ func (b *oldBucket) add(it *ledger.Entry, exposed time.Time, unrouted bool) {
 
 // requests covers the buckets that don't rest. Those whose usage goes on the nearest invoice come first.
 func (r *Clearer) requests(ctx context.Context, old backlog, now time.Time) []lane.Request {
-	buckets := map[lane.Key]*compare.Bucket{}
+	waiting := map[lane.Key]time.Time{}
 	for k := range old {
 		if !now.Before(r.clearing.rests[k].until) {
-			compare.BucketAt(buckets, k).Oldest = k.Hour
+			waiting[k] = k.Hour
 		}
 	}
-	requests := compare.Plan(buckets, nil)
+	requests := lane.Cover(maps.All(waiting))
 	if r.Config.PeriodEnds == nil {
 		return requests
 	}
