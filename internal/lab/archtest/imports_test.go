@@ -95,12 +95,12 @@ var bans = []ban{
 	},
 	{
 		packages: "./internal/engine/verify/reconcile/internal/... !./internal/engine/verify/reconcile/internal/rounds",
-		imports:  "./internal/engine/verify/reconcile/... !./internal/engine/verify/reconcile/internal/compare !./internal/engine/verify/reconcile/internal/lane !./internal/engine/verify/reconcile/internal/proof",
+		imports:  "./internal/engine/verify/reconcile/... !./internal/engine/verify/reconcile/internal/compare",
 		why:      "each of these jobs can be read without the others",
 	},
 	{
 		packages: "./internal/engine/verify/reconcile/internal/rounds",
-		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/reporters ./internal/engine/verify/reconcile/internal/olditems",
+		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/reporters",
 		why:      "a round has the hours that it compares repaired, and package reconcile calls the other jobs",
 	},
 	{
@@ -132,13 +132,13 @@ var bans = []ban{
 		why:      "a provider says what it has invoiced, and needn't know what becomes of that",
 	},
 	{
-		packages: "./internal/engine/verify/reconcile/internal/proof",
+		packages: "./internal/core/sums/proof",
 		imports:  "./... !./internal/core/ledger",
 		why:      "the rules of an hour see only plain values, so that tests can show them any invented hour",
 	},
 	{
 		packages: "./internal/core/settle ./internal/engine/deliver/schedule ./internal/engine/deliver/due/queue ./internal/engine/count/cadence " +
-			"./internal/engine/verify/reconcile/internal/proof",
+			"./internal/core/sums/proof",
 		imports: "github.com/jackc/... database/sql net/http",
 		why:     "this package decides over plain values, so that its tests need no server",
 	},

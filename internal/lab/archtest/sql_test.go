@@ -37,6 +37,7 @@ var owners = []struct {
 	{"internal/engine/retention", "", "it only reads how fast the tables grow"},
 	{"internal/providers", "deliveries", "it only reads which cancellations Stripe refuses"},
 	{"internal/providers", "outbox", "likewise"},
+	{"internal/core/sums/lane", "home", "it reads no sums for a copy that no relay works in"},
 	{"internal/core/ledger", "", "it only reads what was sent"},
 	{"internal/core/allowance", "reconcilers", "it counts the requests to a provider"},
 	{"internal/core/job", "audits", "it keeps the failures of jobs that relays take turns at"},

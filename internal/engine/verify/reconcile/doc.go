@@ -18,15 +18,15 @@
 //
 //	rounds     which waiting hours a round compares
 //	repair     billing an hour's difference: by relays after a failover, or by a person after a shortfall
-//	olditems   asking the sums about old items before they are sent (Clear)
 //	cutover    watching for another job that reports the same usage
 //	customers  the items of customers that the provider has deleted, or has never had
 //
 //	compare    comparing an hour, confirming it, and recording its drift
-//	lane       the databases, their clocks, the allowance, and reading the provider
-//	proof      what an hour's sum proves, as rules over plain values
 //
-// The first five are jobs, and build on the last three. No job imports another, except that rounds call repair.
+// The first four are jobs, and build on the last. No job imports another, except that rounds call repair.
+//
+// A relay reads sums too, to clear old items. So two more packages lie below package sums: lane has the databases, their
+// clocks, the allowance and the requests, and proof has the rules of what an hour's sum proves.
 //
 // # Invoices
 //

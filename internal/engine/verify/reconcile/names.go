@@ -1,15 +1,15 @@
 package reconcile
 
 import (
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/reporters"
 )
 
-// The packages in internal declare and explain these.
+// The packages in internal, and those below package sums, declare and explain these.
 
 // What a Reconciler is made of.
 type (

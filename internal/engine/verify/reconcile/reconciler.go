@@ -13,10 +13,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/core/sums/clearing"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/core/turn"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/customers"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/olditems"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 )
 
@@ -26,7 +26,7 @@ type Reconciler struct {
 
 	lane     *lane.Lane
 	repairs  *repair.Repairer
-	oldItems *olditems.Clearer
+	oldItems *clearing.Clearer
 	lookups  customers.Lookups
 	relisted map[string]int64 // see rounds.Round
 
@@ -79,7 +79,7 @@ func New(c Config) (*Reconciler, error) {
 	}
 	r := &Reconciler{lane: lane.New(c), made: time.Now(), relisted: map[string]int64{}}
 	r.repairs = &repair.Repairer{Lane: r.lane}
-	r.oldItems = &olditems.Clearer{Lane: r.lane}
+	r.oldItems = &clearing.Clearer{Lane: r.lane}
 	return r, nil
 }
 

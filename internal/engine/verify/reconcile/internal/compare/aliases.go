@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 )
 
 // A provider may have one sum for several names of a customer, while weir has a bucket for each name. So where a bucket

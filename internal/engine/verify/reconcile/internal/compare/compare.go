@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 )
 
 // Plan covers the buckets with as few requests as possible, those that have waited longest first. Buckets in skip get

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/core/unvouched"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // SampleAfter is how long a bucket must have waited before half of the requests go to a sample of recent usage.

@@ -7,7 +7,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 )
 
 // judge compares what weir has sent for a bucket with the provider's sum. It changes nothing but the verdicts of the

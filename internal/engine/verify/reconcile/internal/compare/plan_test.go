@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
 // Requests cover each bucket once, none covers more than a page, and the oldest come first.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 	"github.com/weir-relay/weir/internal/rows/stuckrows"
 	"github.com/weir-relay/weir/machine"
 )

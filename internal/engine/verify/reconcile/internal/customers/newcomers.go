@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/audit"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
 // The sums reveal a wrong id only when its turn comes, which can take a day. So each customer is looked up once, soon

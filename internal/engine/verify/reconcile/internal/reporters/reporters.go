@@ -12,9 +12,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 )
 
 // Around a cutover (weir.cutovers), each hour of a customer's meter has one reporter. In another job's hours, the provider's

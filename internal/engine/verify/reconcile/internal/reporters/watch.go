@@ -11,10 +11,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/core/allowance"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 	"github.com/weir-relay/weir/internal/engine/count/cutover"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
 	"github.com/weir-relay/weir/machine"
 )
 

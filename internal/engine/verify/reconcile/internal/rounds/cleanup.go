@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
 // cleanupInterval is how many rounds lie between two removals of old buckets.

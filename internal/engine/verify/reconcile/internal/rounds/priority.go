@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // Where the requests don't suffice for all hours, invoices confirm most items. The hours that have waited longest are

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/core/unvouched"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 )
 
 // A failure with a named item is resolved once the item is finished or gone. One without is resolved once no item from

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/compare"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/repair"
 	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )

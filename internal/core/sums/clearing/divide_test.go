@@ -1,4 +1,4 @@
-package olditems
+package clearing
 
 import (
 	"math/rand/v2"

@@ -9,7 +9,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/proof"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 )
 
 // These tests invent what has really happened in an hour, and show the rules only what weir could see of it.

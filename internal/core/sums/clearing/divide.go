@@ -1,4 +1,4 @@
-package olditems
+package clearing
 
 import (
 	"cmp"

@@ -1,5 +1,5 @@
-// Package lane has what all jobs of package reconcile share: the settings of one lane, its databases and their clocks, its
-// allowance of requests, the keys of buckets, and the reading of the provider's sums. It judges nothing.
+// Package lane reads the provider's sums for one lane, for packages clearing and reconcile. It has the lane's settings,
+// its databases and their clocks, its allowance of requests, and the keys of buckets. It judges nothing.
 //
 // A Lane lasts as long as its process. Lane.Reach begins a Run: one round, examination or burst of requests, with a Shard
 // for each database. Each database tells its time then, before the provider is asked.

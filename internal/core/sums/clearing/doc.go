@@ -1,4 +1,4 @@
-// Package olditems asks the provider's sums about old pending items (machine.Age) before they are sent: the provider may
+// Package clearing asks the provider's sums about old pending items (machine.Age) before they are sent: the provider may
 // have forgotten their identifiers, and would then count a repeat. It works whether or not rounds run.
 //
 // Clearer.Clear (clear.go) finds the hours with old items (backlog.go), and asks about those of the nearest invoice first
@@ -7,4 +7,4 @@
 // lost their routes need nobody: divide.go chooses those to send, and the others are credited.
 //
 // If the provider doesn't respond, the items stay pending. retries.go has what one call remembers for the next.
-package olditems
+package clearing

@@ -1,4 +1,4 @@
-package olditems
+package clearing
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/machine"
 )
 

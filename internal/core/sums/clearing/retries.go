@@ -1,9 +1,9 @@
-package olditems
+package clearing
 
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile/internal/lane"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
 // clearing is what a Clearer remembers from one call of Clear to the next. Losing it only costs requests.
