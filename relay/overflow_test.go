@@ -18,8 +18,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/core/sums/clearing"
 	"github.com/weir-relay/weir/internal/engine/deliver/host"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
 	"github.com/weir-relay/weir/internal/trial/postgres"
@@ -416,6 +416,6 @@ func TestRecentBackupLosesRoutesToo(t *testing.T) {
 // waitForSums has the first lane trust its provider's sums after grace.
 func waitForSums(c *Config, grace time.Duration) {
 	lane := c.Lanes[0]
-	sums := reconcile.Source{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
+	sums := clearing.Source{Records: connection.Of(lane.Exporter.(connection.Holder)).Records, Grace: grace}
 	c.ties().Lanes = map[string]host.Lane{lane.Name: {Sums: sums}}
 }

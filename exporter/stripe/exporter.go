@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/core/sums"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/clearing"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
@@ -100,7 +100,7 @@ func New(cfg Config) (*Exporter, error) {
 	})
 	records := evidence.New(e.api, e.account, e.read)
 	e.heldConnection = connection.Hold(&connection.Connection{Account: e.account, Records: records, Reader: &e.reader})
-	e.heldSums = sums.Hold(reconcile.Source{Records: records})
+	e.heldSums = sums.Hold(clearing.Source{Records: records})
 	e.stream = newStream(e)
 	e.vouching = newVouching(cfg.Mapping.Features)
 	e.rotation = &rotation{exporter: e, client: calls}

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/core/sums"
+	"github.com/weir-relay/weir/internal/core/sums/clearing"
 	"github.com/weir-relay/weir/internal/engine/count/report"
 	"github.com/weir-relay/weir/internal/engine/count/store"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
@@ -71,7 +72,7 @@ func OldItems(c *config.Config, sender exporter.Exporter, db machine.DB, all sha
 	if !ok {
 		return nil
 	}
-	r := reconcile.Source(c.Reconcile.Config)
+	r := clearing.Source(c.Reconcile.Config)
 	r.Databases, r.Label, r.Local, r.PeriodEnds = Databases(all), c.Label(), store.Kind, periodEnds(db)
 	r.Records = connection.Of(atStripe).Records
 	return r

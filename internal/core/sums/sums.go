@@ -1,5 +1,5 @@
 // Package sums is what a relay needs of a provider's sums: a word on whether an old item (see machine.Age) may be sent.
-// Package reconcile gives that word, and a relay knows it only through these interfaces.
+// Package clearing gives that word, and a relay knows it only through these interfaces.
 package sums
 
 import (

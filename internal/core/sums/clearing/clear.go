@@ -19,6 +19,7 @@ import (
 // Clearer decides the old items of one lane. Its methods must not be called concurrently.
 type Clearer struct {
 	*lane.Lane
+	given    Source // without the defaults
 	clearing clearing
 }
 

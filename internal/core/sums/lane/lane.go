@@ -1,13 +1,20 @@
 package lane
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/shopspring/decimal"
+
+	"github.com/weir-relay/weir/internal/core/metric"
 )
 
 // Lane is what all jobs of one lane share.
@@ -76,7 +83,43 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// New returns a lane, whose settings must have their defaults. It asks neither a database nor the provider.
-func New(c Config) *Lane {
-	return &Lane{Config: c, Metrics: c.Metrics.of(c.Exporter), warned: map[string]bool{}}
+// Defaults returns what is taken for zeros.
+func Defaults() Config {
+	return Config{Grace: 15 * time.Minute, Interval: 15 * time.Minute, RequestsPerHour: 12, Keep: 60 * 24 * time.Hour, MaxItems: 200_000}
+}
+
+func withDefaults(c Config) (Config, error) {
+	if c.DB == nil || c.Records == nil || c.Exporter == "" {
+		return c, errors.New("reconcile: DB, Records and Exporter are required")
+	}
+	if c.Grace < 0 || c.Interval < 0 || c.RequestsPerHour < 0 || c.Allowance < 0 || c.Keep < 0 || c.MaxItems < 0 {
+		return c, errors.New("reconcile: Grace, Interval, RequestsPerHour, Allowance, Keep and MaxItems must not be negative")
+	}
+	if len(c.Databases) == 0 {
+		c.Databases = []Database{{Label: c.Label, DB: c.DB}}
+	}
+	if !slices.ContainsFunc(c.Databases, func(d Database) bool { return d.Label == c.Label }) {
+		return c, fmt.Errorf("reconcile: Databases lacks the Label %q", c.Label)
+	}
+	d := Defaults()
+	c.Grace, c.Interval, c.Keep = cmp.Or(c.Grace, d.Grace), cmp.Or(c.Interval, d.Interval), cmp.Or(c.Keep, d.Keep)
+	c.RequestsPerHour, c.MaxItems = cmp.Or(c.RequestsPerHour, d.RequestsPerHour), cmp.Or(c.MaxItems, d.MaxItems)
+	if c.Owner == "" {
+		host, _ := os.Hostname()
+		c.Owner = fmt.Sprintf("%s:%d", host, os.Getpid())
+	}
+	if c.Metrics == nil {
+		c.Metrics = NewMetrics(&metric.Set{})
+	}
+	c.Logger = cmp.Or(c.Logger, slog.Default()).With("lane", c.Exporter)
+	return c, nil
+}
+
+// New returns a lane. It asks neither a database nor the provider.
+func New(c Config) (*Lane, error) {
+	c, err := withDefaults(c)
+	if err != nil {
+		return nil, err
+	}
+	return &Lane{Config: c, Metrics: c.Metrics.of(c.Exporter), warned: map[string]bool{}}, nil
 }

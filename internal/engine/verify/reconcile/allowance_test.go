@@ -60,8 +60,8 @@ func TestOneAllowanceForThirtyDays(t *testing.T) {
 		r.db.Exec(t, `UPDATE weir.deliveries SET from_state = state, next_attempt_at = now() + interval '1 hour'
 			WHERE state = 'pending'`) // as the lane hands them back
 		began, cleared := time.Now(), 0
-		for reconciler := r.reconciler(); ; { // a new process; only the items from before began are old
-			done, err := reconciler.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
+		for clearer := r.clearer(); ; { // a new process; only the items from before began are old
+			done, err := clearer.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
 			if cleared += done.Cleared; err != nil {
 				t.Fatal(err)
 			} else if done.Again == 0 || done.Again > time.Minute {

@@ -122,7 +122,7 @@ func TestNothingIsComparedWithoutAllDatabases(t *testing.T) {
 			}
 			_, round := a.reconciler().RunIfDue(t.Context())
 			_, examining := a.reconciler().Examine(t.Context(), reconcile.Query{MaxRequests: 9})
-			_, clearing := a.reconciler().Clear(t.Context(), a.store, machine.Age{Memory: time.Nanosecond})
+			_, clearing := a.clearer().Clear(t.Context(), a.store, machine.Age{Memory: time.Nanosecond})
 			for _, err := range []error{round, examining, clearing} {
 				if !errors.Is(err, reconcile.ErrNotCompared) || !strings.Contains(err.Error(), "database b: ") {
 					t.Errorf("got %v", err)
@@ -239,7 +239,7 @@ func TestOldItemsUseTheTotal(t *testing.T) {
 				b.again(a)
 			}
 			b.enqueue(tokens("40"))
-			got, err := b.reconciler().Clear(t.Context(), b.store, machine.Age{Memory: time.Microsecond})
+			got, err := b.clearer().Clear(t.Context(), b.store, machine.Age{Memory: time.Microsecond})
 			if err != nil || got != tt.want {
 				t.Errorf("want %+v, got %+v, %v", tt.want, got, err)
 			}

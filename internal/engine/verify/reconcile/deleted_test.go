@@ -82,9 +82,9 @@ func TestOldItemOfADeletedCustomerNeedsNoSums(t *testing.T) {
 	deleted := r.enqueue(usage{customer: "cus_1", meter: "tokens", value: "3"})
 	unknown := r.enqueue(usage{customer: "misspelt", meter: "tokens", value: "3"})
 	began := time.Now()
-	reconciler := r.reconciler()
+	clearer := r.clearer()
 	for again := true; again; {
-		done, err := reconciler.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
+		done, err := clearer.Clear(t.Context(), r.store, machine.Age{Memory: time.Since(began)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -97,7 +97,7 @@ func TestOldItemOnAReplacedMeter(t *testing.T) {
 			id := r.enqueue(u)
 			r.foreign(u)
 			r.replaceMeter(tt[0], tt[1], time.Now())
-			done, err := r.reconciler().Clear(t.Context(), r.store, machine.Age{Memory: time.Nanosecond})
+			done, err := r.clearer().Clear(t.Context(), r.store, machine.Age{Memory: time.Nanosecond})
 			if err != nil || done.Cleared != 0 {
 				t.Errorf("got %+v, %v", done, err)
 			}

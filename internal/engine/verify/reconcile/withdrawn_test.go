@@ -33,18 +33,18 @@ func TestOldItemsOutlastAWithdrawnPermission(t *testing.T) {
 			}
 			id := r.enqueue(usage{customer: "cus_1", meter: "tokens", value: "3"})
 			age := machine.Age{Memory: time.Microsecond}
-			reconciler := r.reconciler()
+			clearer := r.clearer()
 
 			// The permission to send is restored first.
 			for _, refused := range []string{"/", "/", "/v1/billing/meters"} {
 				r.refuse(refused)
-				if _, err := reconciler.Clear(t.Context(), r.store, age); !errors.Is(err, reconcile.ErrDenied) {
+				if _, err := clearer.Clear(t.Context(), r.store, age); !errors.Is(err, reconcile.ErrDenied) {
 					t.Errorf("while %s is refused: got %v", refused, err)
 				}
 				r.states(machine.Pending, id)
 			}
 			r.sandbox.ClearFaults()
-			if done, err := reconciler.Clear(t.Context(), r.store, age); done.Cleared != 1 || err != nil {
+			if done, err := clearer.Clear(t.Context(), r.store, age); done.Cleared != 1 || err != nil {
 				t.Errorf("with its permissions: got %+v, %v", done, err)
 			}
 		})
@@ -56,7 +56,7 @@ func TestOldItemsOfAKeyThatOnlySendsNeedAPerson(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
 	id := r.enqueue(usage{customer: "cus_1", meter: "tokens", value: "3"})
 	r.refuse("/v1/billing/meters")
-	if _, err := r.reconciler().Clear(t.Context(), r.store, machine.Age{Memory: time.Microsecond}); err != nil {
+	if _, err := r.clearer().Clear(t.Context(), r.store, machine.Age{Memory: time.Microsecond}); err != nil {
 		t.Fatal(err)
 	}
 	r.states(machine.Uncertain, id)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 )
 
@@ -123,18 +123,18 @@ func (f *fit) miscounted() bool { return f.unmatched() && len(f.other) > 0 }
 
 // meter returns what to compare weir's sums with. Its ID has the ids of the metrics whose sums add up, with commas between
 // them. Without an ID, no metric bills the events.
-func (f *fit) meter() reconcile.Meter {
+func (f *fit) meter() lane.Meter {
 	switch parts := f.parts(); {
 	case len(parts) > 0:
 		var ids []string
 		for _, m := range parts {
 			ids = append(ids, m.ID)
 		}
-		return reconcile.Meter{ID: strings.Join(ids, ","), Formula: formulas[f.aggregation]}
+		return lane.Meter{ID: strings.Join(ids, ","), Formula: formulas[f.aggregation]}
 	case f.billed(), len(f.sql) > 0, f.uses == nil && len(f.other) > 0:
-		return reconcile.Meter{ID: slices.Concat(f.partial, f.sql, f.other)[0].ID}
+		return lane.Meter{ID: slices.Concat(f.partial, f.sql, f.other)[0].ID}
 	}
-	return reconcile.Meter{Formula: ledger.Sum}
+	return lane.Meter{Formula: ledger.Sum}
 }
 
 // parts returns metrics that have each event at most once, or none if those that filter overlap.

@@ -1,10 +1,12 @@
 package environment
 
-import "github.com/weir-relay/weir/internal/engine/verify/reconcile"
+import (
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+)
 
 // OtherMeters returns the billable metrics that fit an event besides those of MeterFor. A metric counts only the events
 // that arrive after it was created, and Metronome doesn't say when that was.
-func (r Records) OtherMeters(event string) (others []reconcile.Meter) {
+func (r Records) OtherMeters(event string) (others []lane.Meter) {
 	f := r.e.catalog.fit(event, "SUM", "LATEST", "COUNT")
 	first := f.meter()
 	add := func(some fit) {

@@ -10,7 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/machine"
 )
@@ -19,19 +19,19 @@ import (
 type Records struct{ e *Environment }
 
 var _ interface {
-	reconcile.Records
-	reconcile.Matcher
-	reconcile.Detailed
-	reconcile.Finder
+	lane.Records
+	lane.Matcher
+	lane.Detailed
+	lane.Finder
 } = Records{}
 
 // Records returns the records of the lane's environment.
 func (e *Environment) Records() Records { return Records{e} }
 
-// Mode implements reconcile.Records.
+// Mode implements lane.Records.
 func (r Records) Mode() string { return r.e.mode }
 
-// Usage implements reconcile.Records.
+// Usage implements lane.Records.
 func (r Records) Usage(item *machine.Item) (ledger.Usage, bool) {
 	ev, p := r.e.read(item)
 	if p != nil {
@@ -41,13 +41,13 @@ func (r Records) Usage(item *machine.Item) (ledger.Usage, bool) {
 	return ledger.Usage{Customer: ev.CustomerID, Meter: ev.EventType, Value: value, At: ev.Timestamp}, err == nil
 }
 
-// MetersByEvent implements reconcile.Records, for the event types that a billable metric or a meter of raw usage names.
-func (r Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter, error) {
+// MetersByEvent implements lane.Records, for the event types that a billable metric or a meter of raw usage names.
+func (r Records) MetersByEvent(ctx context.Context) (map[string]lane.Meter, error) {
 	c := r.e.catalog
 	if err := c.read(ctx, fresh); err != nil {
 		return nil, denied(err)
 	}
-	meters := map[string]reconcile.Meter{}
+	meters := map[string]lane.Meter{}
 	for _, u := range c.uses {
 		meters[u.Event] = r.MeterFor(u.Event)
 	}
@@ -61,30 +61,30 @@ func (r Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter,
 	return meters, nil
 }
 
-// MeterFor implements reconcile.Matcher.
-func (r Records) MeterFor(event string) reconcile.Meter {
+// MeterFor implements lane.Matcher.
+func (r Records) MeterFor(event string) lane.Meter {
 	f := r.e.catalog.fit(event, "SUM", "LATEST", "COUNT")
 	return f.meter()
 }
 
-// denied marks an error as reconcile.ErrDenied if the token lacks a permission.
+// denied marks an error as lane.ErrDenied if the token lacks a permission.
 func denied(err error) error {
 	if api.Denied(err) {
-		return fmt.Errorf("%w: %w", reconcile.ErrDenied, err)
+		return fmt.Errorf("%w: %w", lane.ErrDenied, err)
 	}
 	return err
 }
 
-// Summaries implements reconcile.Records. The sums include the events that name the customer in another way.
-func (r Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (map[int64]decimal.Decimal, error) {
+// Summaries implements lane.Records. The sums include the events that name the customer in another way.
+func (r Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[int64]decimal.Decimal, error) {
 	details, err := r.Details(ctx, of)
 	return details.Sums, err
 }
 
-// Details implements reconcile.Detailed. It looks the customer up each time, since an alias can move.
-func (r Records) Details(ctx context.Context, of reconcile.SummaryRequest) (d reconcile.Details, err error) {
+// Details implements lane.Detailed. It looks the customer up each time, since an alias can move.
+func (r Records) Details(ctx context.Context, of lane.SummaryRequest) (d lane.Details, err error) {
 	if of.Meter.ID == "" {
-		return d, fmt.Errorf("%w: no billable metric of Metronome adds up these events", reconcile.ErrUnknown)
+		return d, fmt.Errorf("%w: no billable metric of Metronome adds up these events", lane.ErrUnknown)
 	}
 	ctx = api.Metered(ctx, func() error { d.Requests++; return nil })
 	customer, err := r.e.api.Customer(ctx, of.Customer)
@@ -92,20 +92,20 @@ func (r Records) Details(ctx context.Context, of reconcile.SummaryRequest) (d re
 	case err != nil:
 		return d, denied(err)
 	case customer == nil:
-		return d, fmt.Errorf("%w: Metronome has no customer with this id or ingest alias", reconcile.ErrUnknown)
+		return d, fmt.Errorf("%w: Metronome has no customer with this id or ingest alias", lane.ErrUnknown)
 	case customer.ArchivedAt != nil && customer.ArchivedAt.Before(of.To):
-		return d, fmt.Errorf("%w: Metronome's customer was archived at %s", reconcile.ErrUnknown, customer.ArchivedAt.UTC().Format(time.RFC3339))
+		return d, fmt.Errorf("%w: Metronome's customer was archived at %s", lane.ErrUnknown, customer.ArchivedAt.UTC().Format(time.RFC3339))
 	}
 	d.Aliases = slices.DeleteFunc(append(customer.Aliases, customer.ID), func(name string) bool { return name == of.Customer })
 	d.Sums, err = r.hours(ctx, customer.ID, strings.Split(of.Meter.ID, ","), of.From, of.To)
 	if api.Unknown(err) {
-		err = fmt.Errorf("%w: %w", reconcile.ErrUnknown, err)
+		err = fmt.Errorf("%w: %w", lane.ErrUnknown, err)
 	}
 	return d, denied(err)
 }
 
 // HasCustomer reports whether a customer has this id or ingest alias, even an archived one. It returns
-// reconcile.ErrDenied, wrapped, if the token may not read customers.
+// lane.ErrDenied, wrapped, if the token may not read customers.
 func (r Records) HasCustomer(ctx context.Context, name string) (bool, error) {
 	customer, err := r.e.api.Customer(ctx, name)
 	return customer != nil, denied(err)
@@ -147,7 +147,7 @@ func (r Records) hours(ctx context.Context, customer string, metrics []string, f
 	return sums, nil
 }
 
-// TrySummaries returns an error if the sums can't be read: reconcile.ErrDenied, wrapped, if the token lacks a permission.
+// TrySummaries returns an error if the sums can't be read: lane.ErrDenied, wrapped, if the token lacks a permission.
 // It asks about a customer that doesn't exist.
 func (r Records) TrySummaries(ctx context.Context) error {
 	const nobody = "00000000-0000-4000-8000-000000000000"

@@ -10,7 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
+	"github.com/weir-relay/weir/internal/core/sums/proof"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
 	"github.com/weir-relay/weir/machine"
 )
@@ -27,8 +28,8 @@ type result struct {
 	Duplicate     bool                       `json:"is_duplicate"`
 }
 
-// Find implements reconcile.Finder. Metronome searches the last 34 days, and may list an id's repeats too.
-func (r Records) Find(ctx context.Context, items []machine.Item, now time.Time) ([]reconcile.Found, error) {
+// Find implements lane.Finder. Metronome searches the last 34 days, and may list an id's repeats too.
+func (r Records) Find(ctx context.Context, items []machine.Item, now time.Time) ([]lane.Found, error) {
 	var ids []string
 	for i := range items {
 		ids = append(ids, items[i].Identifier())
@@ -46,21 +47,21 @@ func (r Records) Find(ctx context.Context, items []machine.Item, now time.Time) 
 			counted[found.TransactionID] = append(counted[found.TransactionID], found)
 		}
 	}
-	found := make([]reconcile.Found, len(items))
+	found := make([]lane.Found, len(items))
 	for i, id := range ids {
 		switch ev, p := r.e.read(&items[i]); {
 		case p != nil:
 		case len(counted[id]) == 1:
 			found[i] = counted[id][0].compare(ev)
 		case !listed[id] && now.Sub(ev.Timestamp) < past && now.Sub(items[i].InsertedAt) < past:
-			found[i] = reconcile.Found{Verdict: reconcile.NotCounted, Why: "Metronome's search finds no event with its identifier"}
+			found[i] = lane.Found{Verdict: proof.NotCounted, Why: "Metronome's search finds no event with its identifier"}
 		}
 	}
 	return found, nil
 }
 
 // compare returns what the event proves about the item whose event is ev.
-func (found result) compare(ev Event) reconcile.Found {
+func (found result) compare(ev Event) lane.Found {
 	there := found.CustomerID == ev.CustomerID && found.EventType == ev.EventType && found.Timestamp.Truncate(time.Hour).Equal(ev.Timestamp.Truncate(time.Hour))
 	same := found.Timestamp.Equal(ev.Timestamp)
 	var value api.Number
@@ -84,11 +85,11 @@ func (found result) compare(ev Event) reconcile.Found {
 		if dimensions != "" {
 			kept += " with " + payload.Clip([]byte(dimensions[1:]))
 		}
-		return reconcile.Found{Verdict: reconcile.CannotTell, Kept: kept, Elsewhere: !there,
+		return lane.Found{Verdict: proof.CannotTell, Kept: kept, Elsewhere: !there,
 			Value: decimal.NullDecimal{Decimal: value.Decimal, Valid: found.Properties != nil},
 			Why:   "Metronome has its identifier with other content, and keeps that: " + kept + ". Recover it as accepted, then see weir reconcile for what is left to correct"}
 	case found.Properties == nil:
-		return reconcile.Found{}
+		return lane.Found{}
 	}
-	return reconcile.Found{Verdict: reconcile.Counted, Why: "Metronome's search finds its event, with the same content"}
+	return lane.Found{Verdict: proof.Counted, Why: "Metronome's search finds its event, with the same content"}
 }

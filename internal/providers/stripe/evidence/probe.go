@@ -3,10 +3,10 @@ package evidence
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
-var _ reconcile.Prober = (*Records)(nil)
+var _ lane.Prober = (*Records)(nil)
 
-// Probe implements reconcile.Prober.
+// Probe implements lane.Prober.
 func (r *Records) Probe(ctx context.Context) error { return r.account.Probe(ctx) }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 )
@@ -43,7 +43,7 @@ func TestMetersByEvent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := map[string]reconcile.Meter{"a": {ID: "mtr_new", Formula: "sum"}, "b": {ID: "mtr_b", Formula: "last"}, "c": {ID: "mtr_c"}, "d": {ID: "mtr_d"}}
+	want := map[string]lane.Meter{"a": {ID: "mtr_new", Formula: "sum"}, "b": {ID: "mtr_b", Formula: "last"}, "c": {ID: "mtr_c"}, "d": {ID: "mtr_d"}}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

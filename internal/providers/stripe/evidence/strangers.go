@@ -11,7 +11,7 @@ import (
 )
 
 // NeverHad tells package reconcile whether the account has never had a customer. Stripe goes on returning a deleted
-// one. It makes one request, and returns reconcile.ErrDenied, wrapped, if the key may not read customers.
+// one. It makes one request, and returns lane.ErrDenied, wrapped, if the key may not read customers.
 func (r *Records) NeverHad(ctx context.Context, customer string) (bool, error) {
 	if strings.HasPrefix(customer, "acct_") { // an Account may get usage, and is no Customer
 		return false, nil
@@ -24,7 +24,7 @@ func (r *Records) NeverHad(ctx context.Context, customer string) (bool, error) {
 }
 
 // AccountID tells package reconcile whose records these are. It makes at most one request, and returns
-// reconcile.ErrDenied, wrapped, if the key may not read its account and the settings name none.
+// lane.ErrDenied, wrapped, if the key may not read its account and the settings name none.
 func (r *Records) AccountID(ctx context.Context) (string, error) {
 	if owner := r.account.Owner(); owner != "" {
 		return owner, nil

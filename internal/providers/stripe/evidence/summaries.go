@@ -18,7 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/core/ledger"
 	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
 	"github.com/weir-relay/weir/machine"
@@ -34,7 +34,7 @@ type Records struct {
 	deletions deletions
 }
 
-var _ reconcile.Records = (*Records)(nil)
+var _ lane.Records = (*Records)(nil)
 
 // New returns the records of an account. read returns an item's event, as the exporter reads it.
 func New(client *api.Client, of *account.Account, read func(*machine.Item) (*payload.Event, *payload.Problem)) *Records {
@@ -67,18 +67,18 @@ func (r *Records) Usage(item *machine.Item) (ledger.Usage, bool) {
 //
 // Meters for pre-aggregated events have no formula: they count only one of several events. A meter of raw usage has the
 // formula that its windows need, so that hours differ if Stripe's own is another.
-func (r *Records) MetersByEvent(ctx context.Context) (map[string]reconcile.Meter, error) {
+func (r *Records) MetersByEvent(ctx context.Context) (map[string]lane.Meter, error) {
 	meters, err := r.account.KnownMeters(ctx)
 	if err != nil {
 		return nil, denied(err)
 	}
-	out := make(map[string]reconcile.Meter, len(meters))
+	out := make(map[string]lane.Meter, len(meters))
 	for event, m := range account.ByEvent(meters) {
 		formula := ledger.Formula(cmp.Or(r.account.Needs(event), m.Formula))
 		if m.Window != "" || !slices.Contains([]ledger.Formula{ledger.Sum, ledger.Count, ledger.Last}, formula) {
 			formula = ""
 		}
-		out[event] = reconcile.Meter{ID: m.ID, Formula: formula}
+		out[event] = lane.Meter{ID: m.ID, Formula: formula}
 	}
 	return out, nil
 }
@@ -89,13 +89,13 @@ func (r *Records) Namesakes(ctx context.Context, maxAge time.Duration) (provider
 	return all, listed, denied(err)
 }
 
-// Ping implements reconcile.Pinger.
+// Ping implements lane.Pinger.
 func (r *Records) Ping(ctx context.Context) error {
 	_, err := r.account.Meters(ctx)
 	return err
 }
 
-// TrySummaries returns an error if the sums can't be read: reconcile.ErrDenied, wrapped, if the key lacks the permission.
+// TrySummaries returns an error if the sums can't be read: lane.ErrDenied, wrapped, if the key lacks the permission.
 // It asks about a customer that doesn't exist. Stripe refuses that, but looks at the key's permissions first.
 func (r *Records) TrySummaries(ctx context.Context) error {
 	meters, err := r.account.KnownMeters(ctx)
@@ -103,17 +103,17 @@ func (r *Records) TrySummaries(ctx context.Context) error {
 		return denied(err)
 	}
 	to := time.Now().Truncate(time.Hour)
-	_, err = r.Summaries(ctx, reconcile.SummaryRequest{Meter: reconcile.Meter{ID: meters[0].ID}, Customer: "cus_weir_doctor", From: to.Add(-time.Hour), To: to})
-	if errors.Is(err, reconcile.ErrUnknown) {
+	_, err = r.Summaries(ctx, lane.SummaryRequest{Meter: lane.Meter{ID: meters[0].ID}, Customer: "cus_weir_doctor", From: to.Add(-time.Hour), To: to})
+	if errors.Is(err, lane.ErrUnknown) {
 		return nil
 	}
 	return err
 }
 
-// denied marks an error as reconcile.ErrDenied if the key is valid, but lacks a permission.
+// denied marks an error as lane.ErrDenied if the key is valid, but lacks a permission.
 func denied(err error) error {
 	if api.Refused(err, http.StatusForbidden) {
-		return fmt.Errorf("%w: %w", reconcile.ErrDenied, err)
+		return fmt.Errorf("%w: %w", lane.ErrDenied, err)
 	}
 	return err
 }
@@ -132,23 +132,23 @@ type summaryPage struct {
 
 // Summaries returns a customer's sums by hour, in Unix seconds. It reads one page, which holds all of at most 100
 // hours.
-func (r *Records) Summaries(ctx context.Context, of reconcile.SummaryRequest) (map[int64]decimal.Decimal, error) {
+func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[int64]decimal.Decimal, error) {
 	const step = "read summaries"
-	if of.Meter.ID == "" || of.To.Sub(of.From) > reconcile.MaxHours*time.Hour {
-		return nil, fmt.Errorf("stripe: %s: meter %q, %v: need a meter and at most %d hours", step, of.Meter.ID, of.To.Sub(of.From), reconcile.MaxHours)
+	if of.Meter.ID == "" || of.To.Sub(of.From) > lane.MaxHours*time.Hour {
+		return nil, fmt.Errorf("stripe: %s: meter %q, %v: need a meter and at most %d hours", step, of.Meter.ID, of.To.Sub(of.From), lane.MaxHours)
 	}
 	query := url.Values{
 		"customer":              {of.Customer},
 		"start_time":            {unix(of.From)},
 		"end_time":              {unix(of.To)},
 		"value_grouping_window": {"hour"},
-		"limit":                 {strconv.Itoa(reconcile.MaxHours)},
+		"limit":                 {strconv.Itoa(lane.MaxHours)},
 	}
 	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", of.Meter.ID)
 	var page summaryPage
 	if err := r.fetch(ctx, step, path, query, &page); err != nil {
 		if api.Unknown(err) {
-			return nil, fmt.Errorf("%w: %w", reconcile.ErrUnknown, err)
+			return nil, fmt.Errorf("%w: %w", lane.ErrUnknown, err)
 		}
 		return nil, denied(err)
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/core/sums/lane"
 )
 
-func request(hours int) reconcile.SummaryRequest {
+func request(hours int) lane.SummaryRequest {
 	from := time.Unix(1_700_000_000-1_700_000_000%3600, 0)
-	return reconcile.SummaryRequest{Meter: reconcile.Meter{ID: "mtr_1", Formula: ledger.Sum}, Customer: "cus_1", From: from, To: from.Add(time.Duration(hours) * time.Hour)}
+	return lane.SummaryRequest{Meter: lane.Meter{ID: "mtr_1", Formula: ledger.Sum}, Customer: "cus_1", From: from, To: from.Add(time.Duration(hours) * time.Hour)}
 }
 
 func summaries(rows ...string) string {
@@ -75,13 +75,13 @@ func TestReadRefuses(t *testing.T) {
 		{"twice", 200, summaries(summaryRow(0, "1"), summaryRow(0, "1")), 1, false},
 		{"no hour", 200, `{"data": [{"aggregated_value": 1, "start_time": 1700000001}]}`, 1, false},
 		{"more pages", 200, `{"data": [], "has_more": true}`, 1, false},
-		{"too long", 200, summaries(), reconcile.MaxHours + 1, false},
+		{"too long", 200, summaries(), lane.MaxHours + 1, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			records, _ := recordsOf(t, tt.status, tt.body, "")
 			got, err := records.Summaries(t.Context(), request(tt.hours))
-			if err == nil || errors.Is(err, reconcile.ErrUnknown) != tt.unknown {
+			if err == nil || errors.Is(err, lane.ErrUnknown) != tt.unknown {
 				t.Errorf("got %v, %v", got, err)
 			}
 		})
