@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 )
 
@@ -17,7 +17,7 @@ func TestContractsBeyondTheFirstPageGivePeriods(t *testing.T) {
 		s.AddContract(sandbox.Contract{Customer: customer, From: from, To: from.Add(time.Hour)})
 	}
 	s.AddContract(sandbox.Contract{Customer: customer, From: start})
-	schedules := environment.Of(sending(t, s, Use{Event: "tokens"})).Records().Schedules()
+	schedules := frommetronome.Of(sending(t, s, Use{Event: "tokens"})).Schedules()
 	items, err := schedules.Periods(t.Context(), customer, start, start, func() error { return nil })
 	if err != nil || len(items) == 0 || !items[0].Begins.Equal(start) || s.Requests(sandbox.ListContracts) != 3 {
 		t.Errorf("got %+v, %v", items, err)
@@ -33,7 +33,7 @@ func TestPeriodsSayWhichOverlappingContractsInvoiceAMeter(t *testing.T) {
 	for range 2 {
 		s.AddContract(sandbox.Contract{Customer: customer, Card: "card", From: start})
 	}
-	schedules := environment.Of(sending(t, s, Use{Event: "tokens"}, Use{Event: "seats"})).Records().Schedules()
+	schedules := frommetronome.Of(sending(t, s, Use{Event: "tokens"}, Use{Event: "seats"})).Schedules()
 	items, err := schedules.Periods(t.Context(), customer, start, time.Now(), func() error { return nil })
 	if err != nil || len(items) == 0 {
 		t.Fatalf("got %+v, %v", items, err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 // A page of renewals with many items is read, and one beyond any limit is asked for in smaller parts.
@@ -40,7 +40,7 @@ func TestLargeRepliesAreRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found, _, err := connection.Of(e).Records.Subscriptions().Changes(t.Context(), s.Now().Add(-2*time.Hour), "")
+		found, _, err := fromstripe.Of(e).Subscriptions().Changes(t.Context(), s.Now().Add(-2*time.Hour), "")
 		if err != nil || len(found) != want {
 			t.Errorf("got %d renewals, want %d: %v", len(found), want, err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -30,7 +31,7 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	env := environment.Of(e)
 	b := Billing{
 		Exporter: e,
-		Records:  env.Records(),
+		Records:  frommetronome.Of(e),
 		On:       func(_ machine.DB, holds *periods.Holds) exporter.Exporter { return e.Holding(holds.Of(lane)) },
 		FindCustomer: func(ctx context.Context, id string) (Presence, error) {
 			return presenceOf(env.Records().HasCustomer(ctx, id)) // events count once a customer gets their alias

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/combinations"
 	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 	"github.com/weir-relay/weir/machine"
 )
@@ -36,7 +37,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 	}
 	b := Billing{
 		Exporter: e.Sender(),
-		Records:  connection.Of(e).Records,
+		Records:  fromstripe.Of(e),
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
 			connection.Of(e).Account.AddHistory(ledger.Part{DB: db, Lane: lane, Records: connection.Of(e).Records}.HasAmounts)
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
@@ -55,7 +55,7 @@ func newStoppable(t *testing.T) *stoppable {
 		},
 		Lane:      "billing",
 		Meters:    []periods.Meter{{Name: "seats", Event: "seats", Periodic: true, NeedsCustomer: true}},
-		Schedules: environment.Of(lane).Records().Schedules(),
+		Schedules: frommetronome.Of(lane).Schedules(),
 		Allowance: &plenty{left: 8000},
 		Interval:  15 * time.Minute,
 		Logger:    slog.New(slog.DiscardHandler),

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
@@ -58,7 +58,7 @@ func TestContractsGiveEdges(t *testing.T) {
 	there := func(context.Context) error { return nil }
 	l := &periods.Learner{
 		DB: first, Databases: []periods.Database{{Label: "eu", DB: first, Check: there}, {Label: "us", DB: other, Check: there}},
-		Lane: "billing", Meters: meters, Schedules: environment.Of(e).Records().Schedules(), Allowance: allowance, Interval: time.Hour, Logger: slog.New(slog.DiscardHandler),
+		Lane: "billing", Meters: meters, Schedules: frommetronome.Of(e).Schedules(), Allowance: allowance, Interval: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	}
 	round := func() periods.State {
 		t.Helper()

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
@@ -71,7 +71,7 @@ func TestRoundsReadOnlyRecentPeriods(t *testing.T) {
 		}
 		return rows
 	}
-	records := connection.Of(ok(stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL}))).Records
+	records := fromstripe.Of(ok(stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL})))
 	there := func(context.Context) error { return nil }
 	l := &periods.Learner{
 		DB: first, Databases: []periods.Database{{Label: "a", DB: first, Check: there}, {Label: "b", DB: other, Check: there}},

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 // An upgrade creates the new subscription, and cancels the old one five seconds later. Invoices have their hour of
@@ -37,7 +37,7 @@ func (r *rig) upgradeWithOverlap(endIsKnown bool) {
 	r.db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t', $1)`, r.customer)
 	learner := periods.Learner{
 		DB: r.relay, Lane: "stripe", Meters: []periods.Meter{{Name: "tokens", Event: "tokens"}}, Interval: hour,
-		Provider: connection.Of(r.exporter).Records.Subscriptions(), Allowance: r.keeper(fullKey, 0).Reads, Logger: slog.New(slog.DiscardHandler),
+		Provider: fromstripe.Of(r.exporter).Subscriptions(), Allowance: r.keeper(fullKey, 0).Reads, Logger: slog.New(slog.DiscardHandler),
 	}
 	learn := func() {
 		r.db.Exec(t, `UPDATE weir.audits SET next_at = now(), result = result::jsonb - 'listed' WHERE kind ~ '^periods'`)

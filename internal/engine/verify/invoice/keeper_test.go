@@ -22,7 +22,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,7 +34,7 @@ func newKept(t *testing.T) *rig { return newRigAt(t, sandbox.Readings{}, present
 
 // keeper returns a keeper whose every round is due, and sweeps.
 func (r *rig) keeper(key stripe.Key, allowance int, carry ...string) *invoice.Keeper {
-	records := connection.Of(ok(stripe.New(stripe.Config{Key: key, URL: r.url}))).Records
+	records := fromstripe.Of(ok(stripe.New(stripe.Config{Key: key, URL: r.url})))
 	reads := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
 	return &invoice.Keeper{DB: r.relay, Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
 }
@@ -74,7 +74,7 @@ func (r *rig) unsettled(want ...string) []store.Stored {
 }
 
 func (r *rig) planCarry(s *store.Stored) *store.Settlement {
-	records := connection.Of(r.exporter).Records
+	records := fromstripe.Of(r.exporter)
 	return ok(invoice.PlanCarry(r.Context(), scope.Config{DB: r.relay, Lane: "stripe", Records: records, Provider: records.InvoiceFeed()}, s, &feeds.Budget{Max: 20}))
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
@@ -95,11 +96,11 @@ func (r *contracted) sendItem(id int64, at time.Duration) {
 
 func (r *contracted) config() scope.Config {
 	r.clock.Store(time.Now().Unix())
-	return scope.Config{DB: r.relay, Lane: "stripe", Records: environment.Of(r.exporter).Records(), Provider: environment.Of(r.exporter).Records().InvoiceFeed()}
+	return scope.Config{DB: r.relay, Lane: "stripe", Records: environment.Of(r.exporter).Records(), Provider: frommetronome.Of(r.exporter).InvoiceFeed()}
 }
 
 func (r *contracted) keeper(allowance int, carry ...string) *invoice.Keeper {
-	records := environment.Of(r.exporter).Records()
+	records := frommetronome.Of(r.exporter)
 	reads := ok(reconcile.New(reconcile.Config{DB: r.relay, Exporter: "stripe", Records: records, Allowance: allowance})).Lender()
 	return &invoice.Keeper{DB: r.relay, Lane: "stripe", Records: records, Feed: records.InvoiceFeed, Reads: reads, Interval: time.Microsecond, CarryForward: carry}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
 )
 
@@ -132,7 +132,7 @@ func TestInvoicesOfADeletedCustomerAreRead(t *testing.T) {
 	r.send("100", hour, hour)
 	r.request("DELETE", day+3*hour, "/v1/customers/"+r.customer, "")
 	r.wants("equal 100/100")
-	found := ok(connection.Of(r.exporter).Records.InvoiceFeed().Subscriptions(t.Context(), r.customer, &feeds.Budget{Max: 2}))
+	found := ok(fromstripe.Of(r.exporter).InvoiceFeed().Subscriptions(t.Context(), r.customer, &feeds.Budget{Max: 2}))
 	if len(found) != 1 || found[0].Ended.IsZero() {
 		t.Errorf("got %+v", found)
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -202,7 +202,7 @@ func (r *rig) send(value string, stamped, at time.Duration) machine.Item {
 // compare compares the invoices when the first period is well over.
 func (r *rig) compare(key stripe.Key, q feeds.Query) *invoice.Report {
 	r.sandbox.SetTime(r.zero.Add(max(r.sandbox.Now().Sub(r.zero), day+6*hour)))
-	records := connection.Of(ok(stripe.New(stripe.Config{Key: key, URL: r.url}))).Records
+	records := fromstripe.Of(ok(stripe.New(stripe.Config{Key: key, URL: r.url})))
 	if q.MaxRequests == 0 {
 		q.MaxRequests = 100
 	}

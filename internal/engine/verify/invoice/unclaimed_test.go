@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/pass"
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
 	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 // A subscriber whose tenants are all free is reported only if their usage would cost money, and has for a day.
@@ -48,7 +48,7 @@ func TestSweepFindsFreeSubscribers(t *testing.T) {
 	k := r.keeper("sk_test_weir", 0)
 	learner := periods.Learner{
 		DB: r.relay, Lane: "stripe", Meters: []periods.Meter{{Name: "used", Event: "tokens"}}, Interval: hour,
-		Provider: connection.Of(r.exporter).Records.Subscriptions(), Allowance: k.Reads, Logger: slog.New(slog.DiscardHandler),
+		Provider: fromstripe.Of(r.exporter).Subscriptions(), Allowance: k.Reads, Logger: slog.New(slog.DiscardHandler),
 	}
 	reports := func(want string) {
 		t.Helper()
@@ -110,7 +110,7 @@ func TestSweepFindsAFreeSubscribersRepeatedLevel(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'last', 'test', '0');
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '9 days')`)
 	k := r.keeper(fullKey, 0)
-	r.reportsFree(periods.Learner{Provider: connection.Of(r.exporter).Records.Subscriptions(), Allowance: k.Reads}, func() { r.round(k) }, "12")
+	r.reportsFree(periods.Learner{Provider: fromstripe.Of(r.exporter).Subscriptions(), Allowance: k.Reads}, func() { r.round(k) }, "12")
 }
 
 func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
@@ -119,7 +119,7 @@ func TestSweepFindsFreeSubscribersAtMetronome(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'sum', 'test', '0');
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 900, now() - interval '2 days')`)
 	k := r.keeper(0)
-	r.reportsFree(periods.Learner{Schedules: environment.Of(r.exporter).Records().Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
+	r.reportsFree(periods.Learner{Schedules: frommetronome.Of(r.exporter).Schedules(), Allowance: k.Reads}, func() { r.round(k) }, "900")
 }
 
 // The tenant turns free before its subscription ends. Its level was sent, so nothing is unbilled.
@@ -133,7 +133,7 @@ func TestSentLevelOfATenantThatTurnsFreeIsNoProblem(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '3 days')`)
 	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
 	k := r.keeper(fullKey, 0)
-	r.reportsFree(periods.Learner{Provider: connection.Of(r.exporter).Records.Subscriptions(), Allowance: k.Reads}, func() {
+	r.reportsFree(periods.Learner{Provider: fromstripe.Of(r.exporter).Subscriptions(), Allowance: k.Reads}, func() {
 		r.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE rows = 0`)
 		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
 		r.db.Exec(t, `UPDATE weir.windows SET first_at = first_at - interval '2 days' WHERE rows = 0`)

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 // While no relay runs, subscriptions begin and end in Stripe's sandbox, and a tenant that looks free uses 600. Only
@@ -25,7 +25,7 @@ func TestShortSubscriptionsAtStripe(t *testing.T) {
 	defer server.Close()
 	exporter, err := stripe.New(stripe.Config{Key: "sk_test_weir", URL: server.URL})
 	w.must(err)
-	w.learner.Provider = connection.Of(exporter).Records.Subscriptions()
+	w.learner.Provider = fromstripe.Of(exporter).Subscriptions()
 	w.learner.Meters = w.learner.Meters[:1]
 
 	call := func(method, path, form string) (id string) {

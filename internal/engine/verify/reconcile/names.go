@@ -26,13 +26,9 @@ type (
 	SummaryRequest = lane.SummaryRequest
 
 	// Records may have these abilities too.
-	Matcher  = lane.Matcher
-	Detailed = lane.Detailed
-	Details  = lane.Details
-	Finder   = lane.Finder
-	Found    = lane.Found
-	Pinger   = lane.Pinger
-	Prober   = lane.Prober
+	Finder = lane.Finder
+	Found  = lane.Found
+	Pinger = lane.Pinger
 )
 
 // What comparisons find.

@@ -40,6 +40,12 @@ func New(client *api.Client, mode string, uses []Use) *Environment {
 	return &Environment{api: client, mode: mode, catalog: metrics}
 }
 
+// Client returns the lane's connections.
+func (e *Environment) Client() *api.Client { return e.api }
+
+// Uses returns the lane's meters of raw usage. The result must not be changed.
+func (e *Environment) Uses() []Use { return e.catalog.uses }
+
 // Holder is an exporter that embeds Held: a *metronome.Exporter.
 type Holder interface{ held() *Environment }
 

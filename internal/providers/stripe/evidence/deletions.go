@@ -59,7 +59,7 @@ func (r *Records) inquire(ctx context.Context, id string, now time.Time, list, s
 		return err
 	}
 	var customer sdk.Customer
-	err := r.fetch(ctx, "read customer", sdk.FormatURLPath("/v1/customers/%s", id), nil, &customer)
+	err := r.Fetch(ctx, "read customer", sdk.FormatURLPath("/v1/customers/%s", id), nil, &customer)
 	switch {
 	case err == nil && customer.Deleted:
 		d.at[id] = now
@@ -72,17 +72,28 @@ func (r *Records) inquire(ctx context.Context, id string, now time.Time, list, s
 	return nil
 }
 
+// deletionJSON is an event customer.deleted.
+type deletionJSON struct {
+	ID      string `json:"id"`
+	Created int64  `json:"created"`
+	Data    struct {
+		Object struct {
+			ID string `json:"id"`
+		} `json:"object"`
+	} `json:"data"`
+}
+
 func (r *Records) listDeletions(ctx context.Context, spend func() error) error {
 	for after := ""; ; {
 		if err := spend(); err != nil {
 			return err
 		}
-		list, err := page[eventJSON](ctx, r, "/v1/events", url.Values{"type": {"customer.deleted"}}, after)
+		list, err := Page[deletionJSON](ctx, r, "/v1/events", url.Values{"type": {"customer.deleted"}}, after)
 		if api.Refused(err, http.StatusForbidden) {
 			return nil
 		}
 		for _, e := range list.Data {
-			r.deletions.at[e.Data.Object.ID] = second(e.Created + 1)
+			r.deletions.at[e.Data.Object.ID] = time.Unix(e.Created+1, 0).UTC()
 			after = e.ID
 		}
 		if err != nil || !list.HasMore {

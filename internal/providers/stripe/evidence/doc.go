@@ -5,5 +5,6 @@
 //	                           └───────► error report ──► webhook: ParseEvent ────► Records.ErrorReport
 //	                                          └─────────► polling ────────────────► Records.ErrorReports
 //
-// Package reconcile compares the sums with what was sent; package reports rejects the items that a report names.
+// A relay clears old items by the sums. Package reconcile compares them with what was sent, and package reports rejects
+// the items that a report names. Package fromstripe reads subscriptions and invoices.
 package evidence

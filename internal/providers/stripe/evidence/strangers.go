@@ -16,7 +16,7 @@ func (r *Records) NeverHad(ctx context.Context, customer string) (bool, error) {
 	if strings.HasPrefix(customer, "acct_") { // an Account may get usage, and is no Customer
 		return false, nil
 	}
-	err := r.fetch(ctx, "read customer", sdk.FormatURLPath("/v1/customers/%s", customer), nil, &sdk.Customer{})
+	err := r.Fetch(ctx, "read customer", sdk.FormatURLPath("/v1/customers/%s", customer), nil, &sdk.Customer{})
 	if api.Refused(err, http.StatusNotFound) {
 		return true, nil
 	}
@@ -30,6 +30,6 @@ func (r *Records) AccountID(ctx context.Context) (string, error) {
 		return owner, nil
 	}
 	var account sdk.Account
-	err := r.fetch(ctx, "read account", "/v1/account", nil, &account)
+	err := r.Fetch(ctx, "read account", "/v1/account", nil, &account)
 	return account.ID, denied(err)
 }

@@ -118,9 +118,9 @@ func denied(err error) error {
 	return err
 }
 
-// summaryPage is a list of billing.meter_event_summary. The SDK's own type has a float64 for aggregated_value, which
+// SummaryPage is a list of billing.meter_event_summary. The SDK's own type has a float64 for aggregated_value, which
 // loses digits.
-type summaryPage struct {
+type SummaryPage struct {
 	sdk.APIResource
 	Data []struct {
 		Value json.Number `json:"aggregated_value"`
@@ -139,14 +139,14 @@ func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[in
 	}
 	query := url.Values{
 		"customer":              {of.Customer},
-		"start_time":            {unix(of.From)},
-		"end_time":              {unix(of.To)},
+		"start_time":            {QueryTime(of.From)},
+		"end_time":              {QueryTime(of.To)},
 		"value_grouping_window": {"hour"},
 		"limit":                 {strconv.Itoa(lane.MaxHours)},
 	}
 	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", of.Meter.ID)
-	var page summaryPage
-	if err := r.fetch(ctx, step, path, query, &page); err != nil {
+	var page SummaryPage
+	if err := r.Fetch(ctx, step, path, query, &page); err != nil {
 		if api.Unknown(err) {
 			return nil, fmt.Errorf("%w: %w", lane.ErrUnknown, err)
 		}
@@ -157,7 +157,7 @@ func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[in
 	}
 	out := make(map[int64]decimal.Decimal, len(page.Data))
 	for _, s := range page.Data {
-		if err := r.checkMode(step+": a summary", s.Live); err != nil {
+		if err := r.CheckMode(step+": a summary", s.Live); err != nil {
 			return nil, err
 		}
 		if _, twice := out[s.Start]; twice || s.Start%3600 != 0 {
@@ -170,46 +170,4 @@ func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[in
 		out[s.Start] = value
 	}
 	return out, nil
-}
-
-// fetch makes a GET request. If a page of a list is too large, it asks for a smaller one.
-func (r *Records) fetch(ctx context.Context, step, path string, query url.Values, into sdk.LastResponseSetter) error {
-	bounded, cancel := r.api.Bound(ctx)
-	defer cancel()
-	observed, call := api.Observe(bounded)
-	params := &sdk.Params{Context: observed}
-	r.api.SetAccount(params)
-	service := r.api.V1Invoices
-	err := service.B.CallRaw(http.MethodGet, path, service.Key, []byte(query.Encode()), params, into)
-	switch limit, _ := strconv.Atoi(query.Get("limit")); {
-	case err == nil:
-		return nil
-	case !call.Cut:
-		return api.ReadError(step, err)
-	case limit < 10:
-		return fmt.Errorf("stripe: %s: the response is too large", step)
-	default:
-		query.Set("limit", strconv.Itoa(limit/10))
-		return r.fetch(ctx, step, path, query, into)
-	}
-}
-
-// checkMode refuses an object of the other mode than the key's.
-func (r *Records) checkMode(object string, live bool) error {
-	if live == (r.account.Mode() == payload.Live) {
-		return nil
-	}
-	return fmt.Errorf("stripe: %s has livemode %t, and the key is for mode %s: check the URL", object, live, r.Mode())
-}
-
-// unix returns a time for a query.
-func unix(t time.Time) string { return strconv.FormatInt(max(t.Unix(), 0), 10) }
-
-// pageAfter makes a query ask for the 100 objects after an id, or for "" the first ones.
-func pageAfter(id string, query url.Values) url.Values {
-	query.Set("limit", "100")
-	if id != "" {
-		query.Set("starting_after", id)
-	}
-	return query
 }

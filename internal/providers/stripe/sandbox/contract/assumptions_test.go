@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
 )
 
 // assumptions are what weir relies on when it bills usage that an invoice has missed. Each says what weir's own reader
@@ -207,7 +207,7 @@ type reader interface {
 func (s *story) reader() reader {
 	e, err := stripe.New(stripe.Config{Key: stripe.Key(s.key), URL: s.url})
 	s.must(err)
-	return connection.Of(e).Records.InvoiceFeed().(reader)
+	return fromstripe.Of(e).InvoiceFeed().(reader)
 }
 
 func budget() *feeds.Budget { return &feeds.Budget{Max: 100} }

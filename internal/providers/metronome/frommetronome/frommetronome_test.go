@@ -1,4 +1,4 @@
-package billing
+package frommetronome
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/loopback"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 )
 
 func TestMain(m *testing.M) {
@@ -51,7 +52,7 @@ func TestBounds(t *testing.T) {
 // A line item is read in the unit that its product had then, and is skipped if that is unclear.
 func TestLineItems(t *testing.T) {
 	const thousands = `"quantity_conversion": {"conversion_factor": 1000, "operation": "divide"}`
-	r := &reader{measures: map[string]Measure{"m": {Event: "tokens", Meter: "m"}}, products: map[string]*product{
+	r := &reader{measures: map[string]environment.Measure{"m": {Event: "tokens", Meter: "m"}}, products: map[string]*product{
 		"fee": {Type: "COMPOSITE"},
 		"odd": parse[*product](t, `{"type": "USAGE", "initial": {"billable_metric_id": "m", "quantity_rounding": {"rounding_method": "ROUND_EVEN"}}}`),
 		"p": parse[*product](t, `{"type": "USAGE", "initial": {"billable_metric_id": "m"}, "current": {`+thousands+`}, "updates": [

@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // OnlyTrial tells package periods whether a subscription has ended within the trial that it began with.
 func (r subscriptions) OnlyTrial(ctx context.Context, id string) (bool, error) {
 	var s subscriptionJSON
-	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	err := r.Fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
 	if api.Refused(err, http.StatusNotFound) {
 		return false, nil
 	}
@@ -33,7 +33,7 @@ func (r subscriptions) OnlyTrial(ctx context.Context, id string) (bool, error) {
 // Standing tells package periods whether a subscription collects anything, and whether it is to end.
 func (r subscriptions) Standing(ctx context.Context, id string) (periods.Standing, error) {
 	var s sdk.Subscription
-	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	err := r.Fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
 	if api.Refused(err, http.StatusNotFound) {
 		return periods.Standing{Idle: true}, nil
 	}

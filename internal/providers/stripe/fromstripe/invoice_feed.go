@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 const (
@@ -122,8 +123,8 @@ func (r *invoices) list(ctx context.Context, p *feeds.Position, now time.Time, b
 		}
 	}
 	for more := true; more; {
-		query := pageAfter(p.After, url.Values{"created[gte]": {unix(p.Since)}})
-		var page listJSON[invoiceJSON]
+		query := evidence.PageAfter(p.After, url.Values{"created[gte]": {evidence.QueryTime(p.Since)}})
+		var page evidence.List[invoiceJSON]
 		if err := r.get(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
 			if api.Unknown(err) {
 				p.After = "" // it may name a draft that was deleted

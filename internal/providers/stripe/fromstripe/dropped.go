@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // chargeJSON is an invoice item or an invoice.
@@ -29,12 +30,12 @@ func (r subscriptions) Dropped(ctx context.Context, customer, subscription, pric
 		atChange := second(max(c.Created, c.Date)).Sub(ends).Abs() <= slack
 		return shown == price || c.Reason == thresholdInvoice || shown == "" && atChange
 	}
-	query := url.Values{"customer": {customer}, "created[gt]": {unix(begins)}, "created[lt]": {unix(ends.Add(slack))}}
+	query := url.Values{"customer": {customer}, "created[gt]": {evidence.QueryTime(begins)}, "created[lt]": {evidence.QueryTime(ends.Add(slack))}}
 	for _, path := range []string{"/v1/invoiceitems", "/v1/invoices"} {
 		if err := spend(); err != nil {
 			return false, err
 		}
-		list, err := page[chargeJSON](ctx, r.Records, path, query, "")
+		list, err := evidence.Page[chargeJSON](ctx, r.records, path, query, "")
 		if api.Unknown(err) || api.Refused(err, http.StatusForbidden) {
 			return false, nil
 		}

@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // invoiceLag is how long after its period an invoice may be created.
@@ -100,7 +101,7 @@ func (r *invoices) missingLine(ctx context.Context, t settle.Term, b *feeds.Budg
 	own.Price = price.Price
 	if !t.PeriodEnd.IsZero() {
 		query := url.Values{
-			"subscription": {s.ID}, "created[gte]": {unix(t.Start)}, "created[lte]": {unix(t.PeriodEnd.Add(invoiceLag))},
+			"subscription": {s.ID}, "created[gte]": {evidence.QueryTime(t.Start)}, "created[lte]": {evidence.QueryTime(t.PeriodEnd.Add(invoiceLag))},
 		}
 		err = r.each(ctx, b, query, func(in *invoiceJSON) error {
 			if in.Created >= t.End.Unix() && (in.PeriodStart < t.End.Unix() || in.Created == t.End.Unix()) {

@@ -1,4 +1,4 @@
-package billing
+package frommetronome
 
 import (
 	"context"
@@ -8,18 +8,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 )
 
-// Measure is what a billable metric makes of weir's events.
-type Measure struct {
-	Event   string // their type; "" if the metric has several
-	Meter   string // the id of that type's reconcile.Meter
-	Partial bool   // it counts only the events with certain properties
-	Skip    string // why its lines can't be compared, or ""
-}
-
 // Measures returns what each billable metric measures, by its id.
-type Measures func(context.Context) (map[string]Measure, error)
+type Measures func(context.Context) (map[string]environment.Measure, error)
 
 // reader makes the requests of one round or command. It isn't safe for concurrent use.
 type reader struct {
@@ -28,7 +21,7 @@ type reader struct {
 
 	// These are by id, and nil until they are needed.
 	products map[string]*product
-	measures map[string]Measure
+	measures map[string]environment.Measure
 }
 
 type invoiceJSON struct {

@@ -1,4 +1,4 @@
-package billing
+package frommetronome
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/metronome/api"
+	"github.com/weir-relay/weir/internal/providers/metronome/environment"
 )
 
 // grace is how long after its period Metronome usually finalizes an invoice. Its staff can change that for an account.
@@ -28,7 +29,7 @@ type sum struct {
 // metered is a line item for usage.
 type metered struct {
 	itemJSON
-	Measure
+	environment.Measure
 	product     *product // nil if it isn't listed
 	price, item string   // of its line
 }

@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/engine/count/periods"
 	"github.com/weir-relay/weir/internal/providers/stripe/account"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // Subscriptions returns a reader of the account's subscriptions.
@@ -58,13 +59,6 @@ func (r subscriptions) Meters(ctx context.Context) (map[string]string, error) {
 	return ids, permitted(err, "billing_meter_read")
 }
 
-// page reads 100 objects of a list.
-func page[T any](ctx context.Context, r *Records, path string, query url.Values, after string) (list listJSON[T], err error) {
-	err = r.fetch(ctx, "read "+path, path, pageAfter(after, query), &list)
-	list.HasMore = list.HasMore && len(list.Data) > 0
-	return list, err
-}
-
 // List implements periods.Provider.
 func (r subscriptions) List(ctx context.Context, after string) (found []periods.Subscription, next string, err error) {
 	return r.list(ctx, url.Values{}, after)
@@ -72,7 +66,7 @@ func (r subscriptions) List(ctx context.Context, after string) (found []periods.
 
 func (r subscriptions) list(ctx context.Context, query url.Values, after string,
 ) (found []periods.Subscription, next string, err error) {
-	list, err := page[subscriptionJSON](ctx, r.Records, "/v1/subscriptions", query, after)
+	list, err := evidence.Page[subscriptionJSON](ctx, r.records, "/v1/subscriptions", query, after)
 	for i := 0; i < len(list.Data) && err == nil; i++ {
 		err = r.complete(ctx, &list.Data[i])
 		found = append(found, list.Data[i].state())
@@ -86,7 +80,7 @@ func (r subscriptions) list(ctx context.Context, query url.Values, after string,
 // Get implements periods.Provider.
 func (r subscriptions) Get(ctx context.Context, id string) (periods.Subscription, error) {
 	var s subscriptionJSON
-	err := r.fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
+	err := r.Fetch(ctx, "read subscription "+id, sdk.FormatURLPath("/v1/subscriptions/%s", id), nil, &s)
 	if api.Refused(err, http.StatusNotFound) {
 		return periods.Subscription{ID: id}, nil
 	}
@@ -98,11 +92,11 @@ func (r subscriptions) Get(ctx context.Context, id string) (periods.Subscription
 
 // complete reads the items that a subscription doesn't embed.
 func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error {
-	if err := r.checkMode("a subscription", s.Live); err != nil {
+	if err := r.CheckMode("a subscription", s.Live); err != nil {
 		return err
 	}
 	for s.Items.HasMore && len(s.Items.Data) > 0 {
-		more, err := page[itemJSON](ctx, r.Records, "/v1/subscription_items", url.Values{"subscription": {s.ID}}, s.Items.Data[len(s.Items.Data)-1].ID)
+		more, err := evidence.Page[itemJSON](ctx, r.records, "/v1/subscription_items", url.Values{"subscription": {s.ID}}, s.Items.Data[len(s.Items.Data)-1].ID)
 		if err != nil {
 			return err
 		}
@@ -113,14 +107,14 @@ func (r subscriptions) complete(ctx context.Context, s *subscriptionJSON) error 
 
 // Changes implements periods.Provider.
 func (r subscriptions) Changes(ctx context.Context, since time.Time, after string) (found []periods.Subscription, next string, err error) {
-	query := url.Values{"created[gte]": {unix(since)}}
+	query := url.Values{"created[gte]": {evidence.QueryTime(since)}}
 	for i, change := range []string{"created", "updated", "deleted", "paused", "resumed"} {
 		query.Set(fmt.Sprintf("types[%d]", i), "customer.subscription."+change)
 	}
 	query.Set("types[5]", "billing.meter.created")
 	query.Set("types[6]", "billing.meter.reactivated")
 	query.Set("types[7]", "customer.deleted")
-	list, err := page[eventJSON](ctx, r.Records, "/v1/events", query, after)
+	list, err := evidence.Page[eventJSON](ctx, r.records, "/v1/events", query, after)
 	newMeter := false
 	for _, e := range list.Data {
 		if strings.HasPrefix(e.Type, "billing.meter.") {
@@ -144,7 +138,7 @@ func (r subscriptions) Changes(ctx context.Context, since time.Time, after strin
 	return found, next, permitted(err, "event_read")
 }
 
-// eventJSON is an event about a subscription. Of any other object, only the id is of use.
+// eventJSON is an event about a subscription.
 type eventJSON struct {
 	ID      string `json:"id"`
 	Type    string `json:"type"`
@@ -170,9 +164,9 @@ type subscriptionJSON struct {
 	Mode     *struct {
 		Type string `json:"type"`
 	} `json:"billing_mode"`
-	Items     listJSON[itemJSON] `json:"items"`
-	Discounts []*sdk.Discount    `json:"discounts"`
-	Discount  *sdk.Discount      `json:"discount"` // before 2025-03-31
+	Items     evidence.List[itemJSON] `json:"items"`
+	Discounts []*sdk.Discount         `json:"discounts"`
+	Discount  *sdk.Discount           `json:"discount"` // before 2025-03-31
 }
 
 type periodJSON struct {

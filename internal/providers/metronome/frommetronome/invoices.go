@@ -1,4 +1,4 @@
-package billing
+package frommetronome
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/core/settle"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 const (
@@ -41,9 +42,9 @@ type updateJSON struct {
 // Updates tells package invoice which terms have ended and which invoices have changed, a page at a time.
 func (r *invoices) Updates(ctx context.Context, since time.Time, page string, b *feeds.Budget,
 ) (all []settle.Update, next string, err error) {
-	query := url.Values{"types[]": {updated, paused, resumed, deleted, voided, credited}, "created[gte]": {unix(since)}}
-	var list listJSON[updateJSON]
-	err = r.get(ctx, b, "event_read", "/v1/events", pageAfter(page, query), &list)
+	query := url.Values{"types[]": {updated, paused, resumed, deleted, voided, credited}, "created[gte]": {evidence.QueryTime(since)}}
+	var list evidence.List[updateJSON]
+	err = r.get(ctx, b, "event_read", "/v1/events", evidence.PageAfter(page, query), &list)
 	if page != "" && api.Unknown(err) {
 		return r.Updates(ctx, since, "", b) // the page's event has expired
 	}
@@ -131,7 +132,7 @@ type pendingJSON struct {
 // was ended by a change of that price, and any item that may be its own counts. For a term without one, the items must
 // show that they bill its meter and its time.
 func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, b *feeds.Budget) (settle.ItemState, error) {
-	var list listJSON[pendingJSON]
+	var list evidence.List[pendingJSON]
 	query := url.Values{"customer": {customer}, "pending": {"true"}, "limit": {"100"}}
 	err := r.get(ctx, b, "invoice_read", "/v1/invoiceitems", query, &list)
 	if err != nil {
@@ -160,7 +161,7 @@ func (r *invoices) Pending(ctx context.Context, customer string, t settle.Term, 
 		}
 	}
 	state := settle.ItemPending
-	query = url.Values{"subscription": {t.Subscription}, "created[gte]": {unix(created.Add(invoiceLag))}}
+	query = url.Values{"subscription": {t.Subscription}, "created[gte]": {evidence.QueryTime(created.Add(invoiceLag))}}
 	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
 		if in.Reason == string(sdk.InvoiceBillingReasonSubscriptionCycle) {
 			state = settle.ItemOmitted

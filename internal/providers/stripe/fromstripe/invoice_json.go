@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -11,14 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
-
-// listJSON is a page of a list.
-type listJSON[T any] struct {
-	sdk.APIResource
-	Data    []T  `json:"data"`
-	HasMore bool `json:"has_more"`
-}
 
 // invoiceJSON is an invoice. The SDK's own type reads a quantity of null as 0, and lacks quantity_decimal.
 type invoiceJSON struct {
@@ -39,14 +33,14 @@ type invoiceJSON struct {
 		Voided        int64 `json:"voided_at"`
 		Uncollectible int64 `json:"marked_uncollectible_at"`
 	} `json:"status_transitions"`
-	From           *struct{}          `json:"from_invoice"`
-	CreditedBefore int64              `json:"pre_payment_credit_notes_amount"`
-	CreditedAfter  int64              `json:"post_payment_credit_notes_amount"`
-	Lines          listJSON[lineJSON] `json:"lines"`
-	Currency       string             `json:"currency"`
-	Discounts      []*sdk.Discount    `json:"discounts"`
-	Discounted     []deductionJSON    `json:"total_discount_amounts"`
-	Credits        []deductionJSON    `json:"total_pretax_credit_amounts"`
+	From           *struct{}               `json:"from_invoice"`
+	CreditedBefore int64                   `json:"pre_payment_credit_notes_amount"`
+	CreditedAfter  int64                   `json:"post_payment_credit_notes_amount"`
+	Lines          evidence.List[lineJSON] `json:"lines"`
+	Currency       string                  `json:"currency"`
+	Discounts      []*sdk.Discount         `json:"discounts"`
+	Discounted     []deductionJSON         `json:"total_discount_amounts"`
+	Credits        []deductionJSON         `json:"total_pretax_credit_amounts"`
 }
 
 const thresholdInvoice = string(sdk.InvoiceBillingReasonSubscriptionThreshold)

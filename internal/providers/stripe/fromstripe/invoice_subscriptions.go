@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // Subscriptions implements feeds.Feed.
@@ -18,7 +19,7 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *feeds.
 		query.Set("customer", customer)
 	}
 	for {
-		var page listJSON[*sdk.Subscription]
+		var page evidence.List[*sdk.Subscription]
 		if err := r.getFor(ctx, b, "subscription_read", "/v1/subscriptions", query, &page); err != nil {
 			return nil, err
 		}
@@ -30,7 +31,7 @@ func (r *invoices) Subscriptions(ctx context.Context, customer string, b *feeds.
 				continue
 			}
 			for s.Items.HasMore && len(s.Items.Data) > 0 {
-				var items listJSON[*sdk.SubscriptionItem]
+				var items evidence.List[*sdk.SubscriptionItem]
 				rest := url.Values{"limit": {"100"}, "subscription": {s.ID}, "starting_after": {s.Items.Data[len(s.Items.Data)-1].ID}}
 				if err := r.get(ctx, b, "subscription_read", "/v1/subscription_items", rest, &items); err != nil {
 					return nil, err

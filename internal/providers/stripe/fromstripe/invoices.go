@@ -1,4 +1,4 @@
-package evidence
+package fromstripe
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
 	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
 )
 
 // InvoiceFeed returns a reader of the account's invoices. It keeps the prices and subscriptions that it reads, so take a new
@@ -45,7 +46,7 @@ func (r *invoices) get(ctx context.Context, b *feeds.Budget, permission, path st
 	if err := b.Spend(); err != nil {
 		return err
 	}
-	err := r.fetch(ctx, "read "+path, path, query, into)
+	err := r.Fetch(ctx, "read "+path, path, query, into)
 	if refused, ok := errors.AsType[*api.RefusedError](err); ok && refused.Status == http.StatusForbidden {
 		err = fmt.Errorf("%w %s: %w", feeds.ErrPermission, permission, refused)
 		err = &permissionError{error: err, request: path + "?" + query.Encode()}
@@ -70,7 +71,7 @@ func (r *invoices) StillRefuses(ctx context.Context, request string) bool {
 	if err != nil || !strings.HasPrefix(path, "/v1/") { // it was stored, and must not lead the key to another host
 		return false
 	}
-	return api.Refused(r.fetch(ctx, "read "+path, path, query, &sdk.APIResource{}), http.StatusForbidden)
+	return api.Refused(r.Fetch(ctx, "read "+path, path, query, &sdk.APIResource{}), http.StatusForbidden)
 }
 
 // getFor is get for a list that may name a customer. If Stripe no longer knows the customer, it takes that filter out
@@ -90,7 +91,7 @@ func (r *invoices) getFor(ctx context.Context, b *feeds.Budget, permission, path
 func (r *invoices) each(ctx context.Context, b *feeds.Budget, query url.Values, do func(*invoiceJSON) error) error {
 	query.Set("limit", "100")
 	for {
-		var page listJSON[invoiceJSON]
+		var page evidence.List[invoiceJSON]
 		if err := r.getFor(ctx, b, "invoice_read", "/v1/invoices", query, &page); err != nil {
 			return err
 		}
@@ -110,7 +111,7 @@ func (r *invoices) each(ctx context.Context, b *feeds.Budget, query url.Values, 
 
 // complete reads the lines that an invoice doesn't embed.
 func (r *invoices) complete(ctx context.Context, b *feeds.Budget, in *invoiceJSON) error {
-	if err := r.checkMode("an invoice", in.Live); err != nil {
+	if err := r.CheckMode("an invoice", in.Live); err != nil {
 		return err
 	}
 	for in.Lines.HasMore {
@@ -118,7 +119,7 @@ func (r *invoices) complete(ctx context.Context, b *feeds.Budget, in *invoiceJSO
 		if n := len(in.Lines.Data); n > 0 {
 			query.Set("starting_after", in.Lines.Data[n-1].ID)
 		}
-		var page listJSON[lineJSON]
+		var page evidence.List[lineJSON]
 		if err := r.get(ctx, b, "invoice_read", sdk.FormatURLPath("/v1/invoices/%s/lines", in.ID), query, &page); err != nil {
 			return err
 		}
@@ -145,7 +146,7 @@ func (r *invoices) Lines(ctx context.Context, q feeds.Query, b *feeds.Budget) (l
 		return nil
 	}
 	if q.Invoice == "" {
-		query := url.Values{"created[gte]": {unix(q.Since)}}
+		query := url.Values{"created[gte]": {evidence.QueryTime(q.Since)}}
 		if q.Customer != "" {
 			query.Set("customer", q.Customer)
 		}
@@ -241,7 +242,7 @@ func (r *invoices) endsPeriod(ctx context.Context, b *feeds.Budget, l *feeds.Lin
 		return true, nil
 	}
 	continues := false
-	query := url.Values{"subscription": {l.Subscription}, "created[gte]": {unix(l.Fixed)}}
+	query := url.Values{"subscription": {l.Subscription}, "created[gte]": {evidence.QueryTime(l.Fixed)}}
 	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
 		if in.ID == l.Invoice {
 			return nil
@@ -338,7 +339,7 @@ func (r *invoices) Terms(ctx context.Context, l *feeds.Line, b *feeds.Budget) (t
 		return terms, err
 	}
 	query := url.Values{
-		"subscription": {l.Subscription}, "created[gte]": {unix(l.Start)}, "created[lte]": {unix(l.Fixed)},
+		"subscription": {l.Subscription}, "created[gte]": {evidence.QueryTime(l.Start)}, "created[lte]": {evidence.QueryTime(l.Fixed)},
 	}
 	err = r.each(ctx, b, query, func(in *invoiceJSON) error {
 		if in.Reason != thresholdInvoice || in.ID == l.Invoice {
@@ -391,9 +392,9 @@ func (r *invoices) trial(ctx context.Context, b *feeds.Budget, s *sdk.Subscripti
 // Total tells package invoice what Stripe has counted for a customer's meter between two full minutes.
 func (r *invoices) Total(ctx context.Context, customer, meterID string, in feeds.Span, b *feeds.Budget,
 ) (decimal.Decimal, error) {
-	query := url.Values{"customer": {customer}, "start_time": {unix(in.Start)}, "end_time": {unix(in.End)}}
+	query := url.Values{"customer": {customer}, "start_time": {evidence.QueryTime(in.Start)}, "end_time": {evidence.QueryTime(in.End)}}
 	path := sdk.FormatURLPath("/v1/billing/meters/%s/event_summaries", meterID)
-	var page summaryPage
+	var page evidence.SummaryPage
 	err := r.get(ctx, b, "billing_meter_event_read", path, query, &page)
 	if api.Unknown(err) { // the customer is deleted
 		return decimal.Zero, nil
