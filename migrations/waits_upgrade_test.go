@@ -29,7 +29,6 @@ UPDATE weir.deliveries d
 func TestUpgradeStoresWhyItemsWait(t *testing.T) {
 	t.Parallel()
 	const (
-		schema   = 155
 		timesSQL = `SELECT string_agg(concat_ws(' ', state, last_error, next_attempt_at), ', ' ORDER BY id) FROM weir.deliveries`
 		waitsSQL = `
 SELECT string_agg(concat_ws(':', subject_ref, wait_reason, wait_key), ', ' ORDER BY subject_ref)
@@ -38,7 +37,7 @@ SELECT string_agg(concat_ws(':', subject_ref, wait_reason, wait_key), ', ' ORDER
 			"feature:two_subscriptions:cus_1 , level:earlier_level, old:awaiting_sums, released, unresolved:original_uncertain"
 	)
 	db := pgtest.Migrated(t)
-	if err := migrations.DownTo(t.Context(), db.URL(), schema); err != nil {
+	if err := migrations.Down(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	db.Exec(t, earlierWaitsSQL)
@@ -51,7 +50,7 @@ SELECT string_agg(concat_ws(':', subject_ref, wait_reason, wait_key), ', ' ORDER
 		t.Errorf("the waits are\n%s, want\n%s", got, want)
 	}
 
-	if err := migrations.DownTo(t.Context(), db.URL(), schema); err != nil {
+	if err := migrations.Down(t.Context(), db.URL()); err != nil {
 		t.Fatal(err)
 	}
 	if got := one[string](t, db, timesSQL); got != before {

@@ -68,8 +68,11 @@ FOR o IN SELECT * FROM (VALUES
     ELSIF o.kind = 'view' THEN
         relation := to_regclass('weir.' || o.name);
         IF relation IS NOT NULL THEN -- each version of Postgres prints a query in its own way, so let it print both
-            EXECUTE regexp_replace(o.sql, '^CREATE VIEW weir\.\w+', 'CREATE VIEW weir.view_to_compare');
-            same := pg_get_viewdef(relation) = pg_get_viewdef(to_regclass('weir.view_to_compare'));
+            EXECUTE regexp_replace(o.sql, '^(CREATE|ALTER) VIEW weir\.\w+', '\1 VIEW weir.view_to_compare', 'gn');
+            SELECT count(DISTINCT (pg_get_viewdef(id), ARRAY(SELECT adnum || pg_get_expr(adbin, id) FROM pg_attrdef
+                                                              WHERE adrelid = id ORDER BY adnum))) = 1
+              INTO same
+              FROM unnest(ARRAY[relation, to_regclass('weir.view_to_compare')]) id;
             DROP VIEW weir.view_to_compare;
             CONTINUE WHEN same;
         END IF;

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/core/onpurpose"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
+	"github.com/weir-relay/weir/migrations"
 )
 
 // doubleSignUp has 10,089 tokens of a customer with two subscriptions, in three items that name a feature.
@@ -109,7 +110,7 @@ func TestHeldUsageIsBilledOnceAfterAPromotion(t *testing.T) {
 	ctx := t.Context()
 	d := &doubleSignUp{invoicedDay: newFirstDay(t, "")}
 	primary := pgtest.Installed(t, nil)
-	must(pgtest.Migrate(ctx, primary.URL("postgres")))
+	must(migrations.Up(ctx, primary.URL("postgres")))
 	standby, err := primary.Standby(ctx, nil)
 	must(err)
 	t.Cleanup(func() { standby.Stop() }) //nolint:errcheck // it is thrown away

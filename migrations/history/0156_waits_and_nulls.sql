@@ -1,3 +1,10 @@
+ALTER TABLE weir.deliveries
+    ADD COLUMN IF NOT EXISTS wait_reason text,
+    ADD COLUMN IF NOT EXISTS wait_key text;
+COMMIT;
+
+ALTER TABLE weir.usage_partitions ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL DEFAULT '{}';
+
 -- weir:before-objects
 
 -- An upgrade drops only the functions, views and triggers that this view lists, and so none of the user's. These are all
@@ -92,3 +99,23 @@ BEGIN
                      WHERE oid = 'weir.migrations'::regclass AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)));
 END
 $$;
+
+-- Version 155 kept the reason only at the start of last_error. An item that two subscriptions would bill waits
+-- only if it isn't due for centuries: otherwise a relay has released it already. If that item names a feature, its key
+-- lacks the meter and so matches no hold. A relay then judges the item once more, and stores the whole key.
+UPDATE weir.deliveries d
+   SET from_state = d.state,
+       wait_reason = split_part(d.last_error, ':', 1),
+       wait_key = CASE WHEN split_part(d.last_error, ':', 1) = 'two_subscriptions'
+                       THEN (SELECT concat(o.payload ->> 'customer', ' ', o.payload ->> 'meter')
+                               FROM weir.outbox o
+                              WHERE o.id = d.id) END
+ WHERE d.open
+   AND d.state = 'pending'
+   AND d.wait_reason IS NULL
+   AND (split_part(d.last_error, ':', 1)
+        IN ('original_open', 'original_uncertain', 'earlier_level', 'timestamp_ahead', 'awaiting_sums')
+        OR split_part(d.last_error, ':', 1) = 'two_subscriptions' AND d.next_attempt_at > now() + interval '100 years');
+
+-- This comes last, since writers of raw usage wait from here on.
+ALTER TABLE weir.usage ALTER COLUMN value DROP NOT NULL;
