@@ -42,25 +42,28 @@ SHARE     ?=
 # What make test-all does about a skip that .ci/skips doesn't allow: show or fail.
 SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
-RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication ./internal/providers/... \
-             $(addprefix ./internal/engine/,collect/bulk collect/ingest collect/subscription count/... deliver/... verify/payers verify/reconcile/...) \
+RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication \
+             $(addprefix ./internal/delivery/,stripe/... metronome/... accounts subscription due/... schedule presence sieve standby) \
+             $(addprefix ./internal/delivery/,takeover homewatch olditems sums/... handover job sums/ledger turn) \
+             $(addprefix ./internal/billing/,fromstripe/... frommetronome bulk ingest count/... periods payers reconcile/...) \
+             $(addprefix ./internal/trial/,stripe/... metronome/...) \
              $(addprefix ./internal/app/,config console daemon doctor explain monitor otlp queue web) \
-             $(addprefix ./internal/base/,connect dial redact transmit walend) \
-             $(addprefix ./internal/core/,fanout handover job ledger turn))
+             $(addprefix ./internal/base/,connect dial redact transmit walend fanout))
 # Those of them on an item's way through a relay. make test-concurrent gives their short tests the race detector.
 CONCURRENT ?= ./relay ./replication ./checkpoint ./exporter/kafka ./exporter/webhook \
-             $(addprefix ./internal/engine/,deliver/... collect/subscription) \
-             $(addprefix ./internal/base/,connect transmit walend) $(addprefix ./internal/core/,fanout handover job)
+             $(addprefix ./internal/delivery/,due/... schedule presence sieve standby takeover homewatch olditems subscription) \
+             $(addprefix ./internal/delivery/,handover job) \
+             $(addprefix ./internal/base/,connect transmit walend fanout)
 # The packages whose tests take longest. They start first, so that none of them runs alone at the end.
-LONGEST   := ./internal/app/cli ./internal/lab/torture ./internal/engine/count ./relay ./internal/app/console \
-             ./internal/engine/collect/attach ./internal/engine/verify/invoice ./migrations ./replication \
-             ./internal/engine/verify/reconcile ./machine ./internal/engine/collect/subscription
+LONGEST   := ./internal/app/cli ./internal/lab/torture ./internal/billing/count ./relay ./internal/app/console \
+             ./internal/billing/attach ./internal/billing/invoice ./migrations ./replication \
+             ./internal/billing/reconcile ./machine ./internal/delivery/subscription
 # The packages of RACE that get the machine to themselves. They time relays, which the race detector slows down so much
 # that other tests starve them.
 ALONE     := ./internal/lab/torture
 # The newest major version of Postgres, and the packages that make test-newest tests on it.
 NEWEST    ?= 18
-CORE      ?= ./internal/engine/count/... ./replication ./machine ./outbox ./internal/core/home ./internal/app/doctor \
+CORE      ?= ./internal/billing/count/... ./internal/billing/periods ./replication ./machine ./outbox ./internal/delivery/home ./internal/app/doctor \
              $(if $(WEIR_TEST_FULL),./migrations ./checkpoint ./relay ./internal/base/connect)
 # Where make test-all installs the programs that aren't Debian's. Under root, Postgres runs as a user who can't read root's home.
 TOOLS     ?= $(if $(filter 0,$(shell id -u)),/var/cache/weir,$(HOME)/.cache/weir)
@@ -219,7 +222,7 @@ invoices: need-compiler ## Simulate several billing periods, and check each invo
 	$(GO) run ./internal/lab/torture/cmd -invoices $(if $(METRONOME),-metronome) -start $(START) -seeds $(SEEDS)
 
 stories: need-go ## Settle STORIES random stories in memory, from START on, and judge them in cents
-	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/core/settle -start $(START) -stories $(STORIES)
+	$(GO) test -count=1 -timeout 0 -v -run Stories ./internal/billing/settle -start $(START) -stories $(STORIES)
 
 year: need-compiler ## Simulate sign-ups, upgrades and cancellations, and check the bills in cents, for SEEDS seeds from START on; METRONOME=1 bills there
 	$(GO) run ./internal/lab/torture/cmd -year $(if $(METRONOME),-metronome) -days $(DAYS) -every $(EVERY) -start $(START) -seeds $(SEEDS)

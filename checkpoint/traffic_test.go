@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 	"github.com/weir-relay/weir/machine"
 )
 

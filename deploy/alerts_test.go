@@ -24,7 +24,7 @@ var (
 // An alert on a metric that doesn't exist never fires, and nothing else says so.
 func TestAlertsNameMetrics(t *testing.T) {
 	var sources []string
-	for _, folder := range []string{"relay", "internal/engine/verify/reconcile", "internal/app/daemon"} {
+	for _, folder := range []string{"relay", "internal/billing/reconcile", "internal/app/daemon"} {
 		found, err := filepath.Glob("../" + folder + "/*.go")
 		if err != nil {
 			t.Fatal(err)

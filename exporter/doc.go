@@ -40,7 +40,7 @@
 // # Adding it to weir
 //
 //   - Add the package's Type() to Types in internal/app/lanes.
-//   - For a billing provider, also add a description in internal/core/provider, and a Billing in internal/app/lanes.
+//   - For a billing provider, also add a description in internal/delivery/provider, and a Billing in internal/app/lanes.
 //   - Run go generate ./internal/app/config for the reference, and write a page like those in docs/destinations.
 //
 // Also add the destination to starters in internal/lab/fanout. That test kills relays and restarts brokers, and checks

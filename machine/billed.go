@@ -1,6 +1,6 @@
 package machine
 
-import "github.com/weir-relay/weir/internal/rows/lostcommits"
+import "github.com/weir-relay/weir/internal/delivery/lostcommits"
 
 // This file reads what the provider may have billed otherwise than the items' states say.
 

@@ -13,11 +13,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/purge"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 	"github.com/weir-relay/weir/internal/lab/burst"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
 )
 
 // An ordered lane doesn't stall at a burst, although Postgres has analyzed the tables while nothing was open.

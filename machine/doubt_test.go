@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 )
 
 // An item is in doubt if a lost history may have had its identity, unless the destination says that it is new. purge.Retention

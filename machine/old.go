@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
 // No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this

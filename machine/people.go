@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
 )
 
 // These are the transitions by which people requeue, abandon or hold items that no relay is sending (T9, T11, T12): one

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

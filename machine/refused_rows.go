@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
 // This file lets a relay go on past rows that the database refuses to change, or keeps locked.

@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
 // These transitions resolve what a delivery has left open: the provider's records confirm or reject accepted items (T7,

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 )
 
 // script is one transcript being replayed.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/webhook"
-	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )

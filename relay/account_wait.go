@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // A lane with a new key claims nothing until it knows the key's account: see exporter.Credentialed. So no item can show
@@ -64,7 +64,7 @@ func (s *sender) awaitingAccount() job.Job {
 	return job.Paced(job.Job{Wake: s.account.news}, func(ctx context.Context) time.Duration {
 		if !s.awaitsAccount() {
 			if p := s.account.current.Swap(nil); p != nil {
-				s.log.Info("the account of the key is known", "problem", deliver.CantSend.Code)
+				s.log.Info("the account of the key is known", "problem", delivery.CantSend.Code)
 				s.peers.Hurry()
 			}
 			return job.Never
@@ -127,7 +127,7 @@ func (s *sender) noteAccountFailure(o *exporter.Outcome, began time.Time) *accou
 	s.account.current.Store(p)
 	if before == nil || before.reason != p.reason {
 		s.log.Warn("lane can't send", "reason", p.reason, "code", o.Code, "detail", o.Detail,
-			"hint", "its key is new, so its items wait until the key's account can be read", "problem", deliver.CantSend.Code)
+			"hint", "its key is new, so its items wait until the key's account can be read", "problem", delivery.CantSend.Code)
 		s.peers.Hurry() // its report says why the lane waits
 	}
 	return p

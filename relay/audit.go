@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/audit"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 )
 
 // These are the relay's audits of the items. weir.audits says whose turn each is.
@@ -64,7 +64,7 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	defer r.mu.Unlock()
 	if found.Incomplete != (audit.Incomplete{}) && r.halves == (HalvesStatus{}) {
 		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
-			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", problem.Codes(deliver.Unstaged, deliver.Orphaned))
+			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", problem.Codes(delivery.Unstaged, delivery.Orphaned))
 	}
 	r.halves = HalvesStatus(found.Incomplete)
 	return nil
@@ -107,7 +107,7 @@ func (r *Relay) recount(every time.Duration) job.Job {
 		f, err := r.auditCounts(ctx)
 		if f.Drift != 0 {
 			r.log.Error("state counts corrected", "drift", f.Drift, "at", f.LSN, "was", f.Tracked.Nested(), "now", f.Counted.Nested(),
-				"problem", deliver.CountsDrift.Code)
+				"problem", delivery.CountsDrift.Code)
 		} else if err == nil {
 			r.log.Info("state counts audited", "at", f.LSN)
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/server"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -120,7 +120,7 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	for _, s := range found {
 		if !slices.ContainsFunc(known, func(k checkpoint.ForgottenSlot) bool { return k.Name == s.Name }) {
 			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix(),
-				"problem", deliver.SlotUnused.Code)
+				"problem", delivery.SlotUnused.Code)
 		}
 	}
 }

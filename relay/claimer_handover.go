@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/handover"
+	"github.com/weir-relay/weir/internal/delivery/handover"
 	"github.com/weir-relay/weir/machine"
 )
 

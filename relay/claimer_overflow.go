@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 

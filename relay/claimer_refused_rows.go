@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/sieve"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
-	providers "github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/deliver/host"
+	"github.com/weir-relay/weir/internal/delivery/host"
+	providers "github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )

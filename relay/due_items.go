@@ -3,7 +3,7 @@ package relay
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/delivery/due"
 )
 
 // This file joins a relay and its lanes to package due, which finds the items that they claim.

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // A paused lane claims an item, and sends it only if the provider passes a check. This file tells the outcome of a check

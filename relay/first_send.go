@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/delivery/due"
 	"github.com/weir-relay/weir/machine"
 )
 

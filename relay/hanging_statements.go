@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
+	"github.com/weir-relay/weir/internal/delivery/sieve"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -3,9 +3,9 @@ package relay
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/homewatch"
+	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )

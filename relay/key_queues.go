@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // For providers that take one call at a time for each key, such as a customer, claimed items wait here for their turn.

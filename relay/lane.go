@@ -13,12 +13,12 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
-	"github.com/weir-relay/weir/internal/engine/deliver/olditems"
-	"github.com/weir-relay/weir/internal/engine/deliver/presence"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/deliver/standby"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/homewatch"
+	"github.com/weir-relay/weir/internal/delivery/olditems"
+	"github.com/weir-relay/weir/internal/delivery/presence"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
+	"github.com/weir-relay/weir/internal/delivery/standby"
 	"github.com/weir-relay/weir/machine"
 )
 

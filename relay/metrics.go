@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/base/metric"
 )
 
 // metrics has the counters and histograms of the relay's own steps; collector.go has the gauges. No label contains

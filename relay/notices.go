@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -45,7 +45,7 @@ func (n *notices) on(e event) {
 		if e.Isolated {
 			n.log.Warn("key isolated, since the provider fails for it", "item", e.items[0].ID, "tenant", e.items[0].TenantKey,
 				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent",
-				"problem", deliver.Failing.Code)
+				"problem", delivery.Failing.Code)
 		}
 		n.failure(e)
 		n.pause(e.News, e.probe, e.at)
@@ -60,7 +60,7 @@ func (n *notices) on(e event) {
 	case outcomesLate:
 		n.log.Warn("late outcomes discarded", "items", int(e),
 			"hint", "their items were claimed again or finished since; if this happens often, lengthen the lease",
-			"problem", deliver.StaleOutcomes.Code)
+			"problem", delivery.StaleOutcomes.Code)
 	case outcomesLost:
 		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
 	case laneResumed:
@@ -116,7 +116,7 @@ func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 		return
 	}
 	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
-		"problem", problem.Codes(deliver.Queued, deliver.AlsoQueued))
+		"problem", problem.Codes(delivery.Queued, delivery.AlsoQueued))
 	s.told, s.items = now, 0
 }
 
@@ -137,7 +137,7 @@ func (n *notices) failure(e callJudged) {
 	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
 		n.stuck = e.at
 		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
-			"hint", "weir keeps trying; weir show has its attempts", "problem", deliver.Failing.Code)
+			"hint", "weir keeps trying; weir show has its attempts", "problem", delivery.Failing.Code)
 	case e.at.Sub(n.failures[code]) >= sayAgain:
 		if n.failures == nil {
 			n.failures = map[string]time.Time{}
@@ -163,7 +163,7 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 	switch {
 	case after.Paused == "":
 		if n.paused && after.Was != "" {
-			n.log.Info("lane sends again", "reason", after.Was, "problem", deliver.CantSend.Code)
+			n.log.Info("lane sends again", "reason", after.Was, "problem", delivery.CantSend.Code)
 			n.paused = false
 		}
 		return
@@ -181,7 +181,7 @@ func (n *notices) logPause(reason, code, detail string, now time.Time) {
 	n.pauses[reason] = now
 	n.paused = true
 	n.log.Warn("lane can't send", "reason", reason, "code", code, "detail", detail, "hint", "its items wait and keep their attempts",
-		"problem", deliver.CantSend.Code)
+		"problem", delivery.CantSend.Code)
 }
 
 // duplicates logs items that the provider had before any relay of this database can have sent them. An identifier
@@ -203,7 +203,7 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
 			n.doubled = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
-				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", deliver.SentElsewhere.Code)
+				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", delivery.SentElsewhere.Code)
 		}
 	}
 }

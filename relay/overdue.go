@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/delivery/due"
 )
 
 // passedOver checks for items that are overdue. If their wakes were lost, a sweep finds them. If a sweep can't claim

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/unvouched"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery/audit"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
+	"github.com/weir-relay/weir/internal/delivery/unvouched"
 )
 
 // The stream accepts anything. This file sees to it that what it drops comes to light: by the provider's error reports,

@@ -11,11 +11,11 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/presence"
-	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/presence"
+	"github.com/weir-relay/weir/internal/delivery/takeover"
 )
 
 // This file joins a relay to its presence: what it tells the other relays, and what it does about theirs.

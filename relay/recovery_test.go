@@ -14,9 +14,9 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronomesandbox "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronomesandbox "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/sieve"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/sieve"
 )
 
 // refusedRows keeps rows that the database refuses from stopping a lane. The rows of a claim or settle that has failed go

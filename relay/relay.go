@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
-	"github.com/weir-relay/weir/internal/engine/deliver/presence"
-	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
-	"github.com/weir-relay/weir/internal/engine/deliver/unread"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/homewatch"
+	"github.com/weir-relay/weir/internal/delivery/presence"
+	"github.com/weir-relay/weir/internal/delivery/takeover"
+	"github.com/weir-relay/weir/internal/delivery/unread"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/webhook"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -207,7 +207,7 @@ func TestManualPredictsRetries(t *testing.T) {
 			in.down = errors.New("down")
 		}},
 	}
-	rows := tableRows(readPage(t, "../internal/engine/deliver/schedule/README.md"))
+	rows := tableRows(readPage(t, "../internal/delivery/schedule/README.md"))
 	if len(rows) != len(plays) {
 		t.Fatalf("the table has %d rows, and the test %d", len(rows), len(plays))
 	}

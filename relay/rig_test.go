@@ -22,7 +22,7 @@ import (
 // patience bounds the wait for what should come at once; a failing test waits that long.
 const patience = 30 * time.Second
 
-// What internal/engine/deliver/schedule says of how long things wait, and of how many failures are an outage.
+// What internal/delivery/schedule says of how long things wait, and of how many failures are an outage.
 const (
 	lineWaits    = 10 * time.Second
 	hiddenWaits  = time.Second

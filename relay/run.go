@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // Run delivers items until ctx ends, and then stops in order. It returns nil after an orderly stop, and an

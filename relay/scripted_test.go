@@ -9,10 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/homewatch"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/homewatch"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/engine/deliver/olditems"
+	"github.com/weir-relay/weir/internal/delivery/olditems"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/transmit"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 )
 

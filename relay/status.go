@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )

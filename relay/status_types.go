@@ -1,8 +1,8 @@
 package relay
 
 import (
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // Peer is a running relay as the others on its database see it. It has an Owner, a Version, the times StartedAt and

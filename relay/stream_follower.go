@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
+	"github.com/weir-relay/weir/internal/delivery/due"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
+	"github.com/weir-relay/weir/internal/delivery/takeover"
 )
 
 // This file joins a relay to package takeover, which frees the items of relays that have died.

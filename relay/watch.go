@@ -7,12 +7,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/server"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/onpurpose"
-	"github.com/weir-relay/weir/internal/engine/deliver/due"
-	"github.com/weir-relay/weir/internal/engine/deliver/presence"
-	"github.com/weir-relay/weir/internal/engine/deliver/takeover"
-	"github.com/weir-relay/weir/internal/engine/deliver/timeout"
+	"github.com/weir-relay/weir/internal/delivery/due"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
+	"github.com/weir-relay/weir/internal/delivery/presence"
+	"github.com/weir-relay/weir/internal/delivery/takeover"
+	"github.com/weir-relay/weir/internal/delivery/timeout"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/wait"
 
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 

@@ -81,9 +81,9 @@ jobs:
           - name: year-restless
             command: go run ./internal/lab/torture/cmd -year -restless -days 21 -every 30 -accounts 80 -seeds 4 -start "$START"
           - name: tables
-            command: WEIR_TEST_FULL=1 go test -timeout 90m ./internal/engine/collect/follow -seed "$START"
+            command: WEIR_TEST_FULL=1 go test -timeout 90m ./internal/billing/follow -seed "$START"
           - name: counting
-            command: go test ./internal/engine/count/pass -run EveryRowOnce -seed "$START"
+            command: go test ./internal/billing/count/pass -run EveryRowOnce -seed "$START"
     name: nightly ${{ matrix.name }}
     env:
       START: ${{ github.run_number }}000000 # new seeds each night, and the same ones if the run is repeated

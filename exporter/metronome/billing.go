@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
 )
 
 // heldEnvironment is what weir's own program takes from an exporter besides delivery. Embedded under this name, it isn't

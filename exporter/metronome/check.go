@@ -6,8 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
-	"github.com/weir-relay/weir/internal/providers/metronome/api"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/delivery/metronome/api"
+	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
 )
 
 // Check implements exporter.Checked. It tries the token by listing the billable metrics, and checks those.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/exportertest"
-	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 func TestConformance(t *testing.T) {

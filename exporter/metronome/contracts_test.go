@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
-	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/billing/frommetronome"
+	"github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 func TestContractsBeyondTheFirstPageGivePeriods(t *testing.T) {

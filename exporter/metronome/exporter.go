@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/doubled"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
-	"github.com/weir-relay/weir/internal/providers/doubled"
-	"github.com/weir-relay/weir/internal/providers/metronome/api"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/delivery/metronome/api"
+	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
 	"github.com/weir-relay/weir/machine"
 )
 

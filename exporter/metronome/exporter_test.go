@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
 

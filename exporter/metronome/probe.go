@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
+	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
 )
 
 var _ exporter.Probed = (*Exporter)(nil)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/valid"
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 )
 
 // Type makes lanes of type metronome.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/sums"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/sums"
 )
 
 var _ interface {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/onpurpose"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
 )
 
 // Check checks the account for weir doctor, and implements exporter.Checked. It asks Stripe about the key, the account

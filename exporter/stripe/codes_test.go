@@ -11,7 +11,7 @@ import (
 func TestCodesAreListed(t *testing.T) {
 	stated := regexp.MustCompile(`(?:[pP]roblemf\(|postpone\(|exporter\.Outcome\{[^}]*Code: |^\s+Code: )"([a-z0-9_]+)"`)
 	listed, found := (&Exporter{}).Codes(), 0
-	for _, source := range sources(t, "*.go", "../../internal/base/payload/*.go", "../../internal/providers/stripe/account/*.go") {
+	for _, source := range sources(t, "*.go", "../../internal/base/payload/*.go", "../../internal/delivery/stripe/account/*.go") {
 		text, err := os.ReadFile(source)
 		if err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/delivery/stripe/api"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -2,7 +2,7 @@ package stripe
 
 import (
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
 )
 
 // Mapping says which meter gets the usage of a feature. It has a Version, further AcceptedVersions, and the Features by

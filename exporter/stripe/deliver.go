@@ -15,8 +15,8 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/api"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -17,7 +17,7 @@ func TestDocNamesEveryReason(t *testing.T) {
 	}
 	code := regexp.MustCompile(`roblemf\(\s*"([a-z_]+)"|exporter\.Quarantined, exporter\.\w+, machine\.\w+, "([a-z_]+)"`)
 	var found []string
-	for _, file := range sources(t, "../../internal/base/payload/*.go", "../../internal/providers/stripe/account/*.go", "cancel.go", "combinations.go", "classify.go", "outcomes.go") {
+	for _, file := range sources(t, "../../internal/base/payload/*.go", "../../internal/delivery/stripe/account/*.go", "cancel.go", "combinations.go", "classify.go", "outcomes.go") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

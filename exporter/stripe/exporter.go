@@ -11,12 +11,12 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/strict"
-	"github.com/weir-relay/weir/internal/core/sums"
-	"github.com/weir-relay/weir/internal/core/sums/clearing"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/api"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
-	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/api"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/evidence"
+	"github.com/weir-relay/weir/internal/delivery/sums"
+	"github.com/weir-relay/weir/internal/delivery/sums/clearing"
 	"github.com/weir-relay/weir/machine"
 )
 

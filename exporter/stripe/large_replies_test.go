@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
+	"github.com/weir-relay/weir/internal/billing/fromstripe"
 )
 
 // A page of renewals with many items is read, and one beyond any limit is asked for in smaller parts.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -11,7 +11,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/delivery/stripe/api"
 )
 
 // response is all that weir knows about Stripe's response to a call. The rules read nothing else.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/api"
+	"github.com/weir-relay/weir/internal/delivery/stripe/api"
 )
 
 // rotation decides whether a new key may replace the lane's while weir runs: only if it reaches the same account.

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/exporter/internal/doubled"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/doubled"
 )
 
 // Holding returns an Exporter that keeps usage back while twice reports that two subscriptions would bill it. It

@@ -1,8 +1,8 @@
 package sandbox
 
 import (
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Meter is a billing meter. Only its EventName is required. It may have a Formula, a CustomerKey and a ValueKey, a Status

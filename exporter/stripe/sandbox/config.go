@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Config describes the Stripe that a Sandbox imitates. The zero value is usable: no meters, all customers cus_*, the

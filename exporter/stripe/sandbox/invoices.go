@@ -10,8 +10,8 @@ import (
 
 	v1 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v1"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // invoicingEndpoints returns the endpoints of prices, subscriptions, invoices and their events, by pattern.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Key is an API key that the sandbox accepts. Its prefix decides mode and kind: sk_live_, sk_test_, rk_live_, rk_test_.

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Sandbox imitates Stripe. It is safe for concurrent use.

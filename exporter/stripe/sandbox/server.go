@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/faults"
 	v2 "github.com/weir-relay/weir/exporter/stripe/sandbox/internal/v2"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Handler serves the sandbox: the API (api.stripe.com), the stream (at its path, or for host names meter-events.*) and

@@ -14,7 +14,7 @@ import (
 	stripe "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 func usageV2(identifier, customer, value string) *stripe.V2BillingMeterEventCreateParams {

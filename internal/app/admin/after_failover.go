@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/verify/failover"
+	"github.com/weir-relay/weir/internal/billing/failover"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // failoverEchoes is how long after a failover the relays may still report its effects.
@@ -17,14 +17,14 @@ const failoverEchoes = monitor.TicketNotice + 5*time.Minute
 func (f *Flow) noteFailoverEffects(all []problem.Case) {
 	f.noteEnqueuedAgain(all)
 	recent := func(p problem.Case) bool {
-		tellsOfOne := p.Is(failover.LostCommits) && p.Needy() || p.Is(deliver.FormerPrimary)
+		tellsOfOne := p.Is(failover.LostCommits) && p.Needy() || p.Is(delivery.FormerPrimary)
 		return tellsOfOne && p.Since != nil && f.Age(*p.Since) < failoverEchoes
 	}
 	if !slices.ContainsFunc(all, recent) {
 		return
 	}
 	for i, p := range all {
-		if p.Is(problem.SlotRecreated, deliver.StaleOutcomes) {
+		if p.Is(problem.SlotRecreated, delivery.StaleOutcomes) {
 			all[i] = p.As(problem.Note)
 		}
 	}
@@ -38,7 +38,7 @@ func (f *Flow) noteEnqueuedAgain(all []problem.Case) {
 	}
 	for i := range all {
 		p := &all[i]
-		if !p.Is(deliver.SentElsewhere) {
+		if !p.Is(delivery.SentElsewhere) {
 			continue
 		}
 		p.Fix = "If these are lost rows that you have enqueued again without their original time, the former primary has " +

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 func TestAFailoverExplainsANewSlot(t *testing.T) {
@@ -32,7 +32,7 @@ func TestLostRowsThatAreBackLate(t *testing.T) {
 		{true, true, "copy.identities ticket"},
 	} {
 		o := overviewOf(func(s *situation) {
-			s.safety.Problems = []problem.Case{deliver.SentElsewhere.New("", "").In("eu")}
+			s.safety.Problems = []problem.Case{delivery.SentElsewhere.New("", "").In("eu")}
 			if c.failover {
 				s.safety.Problems = append(s.safety.Problems, problem.Case{Code: "doubt.lost_commits", Severity: problem.Warning})
 			}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/verify/failover"
+	"github.com/weir-relay/weir/internal/billing/failover"
 )
 
 // passOverAwaitingSums leaves the items that wait for the provider's sums out of the lane's backlog, as long as that wait

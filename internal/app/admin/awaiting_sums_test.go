@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/verify/failover"
+	"github.com/weir-relay/weir/internal/billing/failover"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 func TestWaitingForSumsCallsNobodyAndHidesNothing(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 )
 
 // A lane sends no more items a second than its concurrency, divided by the time of a call. That limit shows as a backlog

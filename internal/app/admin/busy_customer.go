@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -87,13 +87,13 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 // advise adds a cure to the delay of a lane that is behind for no other known cause, or else names its backlog.
 func (l *Lane) advise(advice string, least problem.Severity, age time.Duration) {
 	switch {
-	case l.Delay != nil && l.Delay.Is(deliver.Behind):
+	case l.Delay != nil && l.Delay.Is(delivery.Behind):
 		l.Delay.Fix = advice + " " + l.Delay.Fix
 		if least.Exceeds(l.Delay.Severity) {
 			l.Delay.Case = l.Delay.As(least)
 		}
 	case l.Delay == nil && l.Waiting != nil:
-		p := deliver.Behind.New(advice, "Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
+		p := delivery.Behind.New(advice, "Lane `%s` has a backlog: its oldest item has waited for %s.", l.Lane, units.Age(age))
 		l.Delay = &Delay{Case: p.In(l.Lane).As(least), Brief: "behind"}
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/home"
 )
 
 // check answers what a person asks before they confirm.

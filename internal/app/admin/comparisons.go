@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 )
 
 // Comparisons returns how the followed tables last compared with their usage.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
 

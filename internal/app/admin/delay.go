@@ -7,9 +7,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 const (
@@ -89,7 +89,7 @@ func (p progress) cause() string {
 
 // mayHaveDied is the delay of a lane whose relays have left the log without a word.
 func (l *Lane) mayHaveDied() *Delay {
-	p := deliver.MayHaveDied.New("It has stopped reading the WAL, and hasn't said why. Check that `weir run` runs.",
+	p := delivery.MayHaveDied.New("It has stopped reading the WAL, and hasn't said why. Check that `weir run` runs.",
 		"The relay of lane `%s` may have died. %s.", l.Lane, openItems(l, "waits", "wait")).In(l.Lane)
 	p.Item = l.First
 	p.By = l.Closes
@@ -100,14 +100,14 @@ func (l *Lane) mayHaveDied() *Delay {
 func (p progress) delay(now time.Time) *Delay {
 	age := now.Sub(*p.Since)
 	d := &Delay{Brief: "behind"}
-	d.Case = deliver.Behind.New(
+	d.Case = delivery.Behind.New(
 		fmt.Sprintf("`weir show %d` says what holds that item up, and `weir top` how fast the lane sends.", p.First),
 		"Lane `%s` is behind: its oldest item has waited for %s.", p.Lane, units.Age(age)).As(problem.Warning)
 	d.Subject = problem.Subject{Lane: p.Lane, Customer: p.longest.Key}
 	d.Item = p.First
 	d.By = p.Closes
 	if p.failing > 0 {
-		d.Code = deliver.Failing.Code
+		d.Code = delivery.Failing.Code
 		d.Brief = "failing for " + units.Plural(p.failing, "key")
 		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.cause())
 	}
@@ -124,14 +124,14 @@ func (p progress) delay(now time.Time) *Delay {
 		}
 		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
-		d.Code = deliver.Doubled.Code
+		d.Code = delivery.Doubled.Code
 		d.passes()
 		d.Brief = "holds a customer's usage"
 		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
 		d.Fix = "Once only one is left, relays send it by themselves within half an hour. If a period or a contract " +
 			"has just ended, they first wait until its draft invoice can't take it."
 	case p.hangs():
-		d.Code = deliver.Unanswered.Code
+		d.Code = delivery.Unanswered.Code
 		d.Since = &p.unanswered
 		d.Brief = "no call is answered"
 		d.Text = fmt.Sprintf("Lane `%s` has had no answer from %s for %s.", p.Lane, p.provider, units.Age(now.Sub(p.unanswered)))

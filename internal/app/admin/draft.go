@@ -7,9 +7,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/verify/prospect"
+	"github.com/weir-relay/weir/internal/billing/prospect"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
 

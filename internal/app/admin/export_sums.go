@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/engine/count/balance"
+	"github.com/weir-relay/weir/internal/billing/count/balance"
 )
 
 // ExportBalances writes the meters' balances over a period as CSV.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
 )
 
 // Fate is what becomes of an item that arrives, as a word for advice.

@@ -9,8 +9,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // underWay is how long an event may wait before the first line mentions it. While one does, the lane flows only if an

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
 )
 
 const (

@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/onpurpose"
-	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/weir-relay/weir/internal/core/purpose"
+import "github.com/weir-relay/weir/internal/delivery/purpose"
 
 // OnlyMessages reports whether nothing in the database is billed, or waits to be.
 func (o *Overview) OnlyMessages() bool {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -47,7 +47,7 @@ func unserved(f *Flow) (all []problem.Case) {
 		if l.Runs() || l.Muted || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := deliver.Unserved.New("Configure the lane, or correct the producer's `exporter`.",
+		n := delivery.Unserved.New("Configure the lane, or correct the producer's `exporter`.",
 			"%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane).In(l.Lane)
 		n.Since = l.Since
 		n.By = l.Closes
@@ -74,22 +74,22 @@ func usageDrift(f *Flow) bool {
 
 func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 	if s.Unstaged > 0 {
-		all = append(all, deliver.Unstaged.New("The outbox's triggers didn't run. Run `weir mend`.",
+		all = append(all, delivery.Unstaged.New("The outbox's triggers didn't run. Run `weir mend`.",
 			"%s never sent.", units.Agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")))
 	}
 	if s.Orphaned > 0 {
-		all = append(all, deliver.Orphaned.New("Find out who deletes rows of `weir.outbox`, and run `weir mend`. "+
+		all = append(all, delivery.Orphaned.New("Find out who deletes rows of `weir.outbox`, and run `weir mend`. "+
 			"Enqueue only the items that their destination lacks, with their earlier `subject_ref`.",
 			"%s, so there is nothing to send.", units.Agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")))
 	}
 	if n := countDrift(f); n > 0 {
-		all = append(all, deliver.CountsDrift.New("Find out who changes or deletes rows of `weir.deliveries`. "+
+		all = append(all, delivery.CountsDrift.New("Find out who changes or deletes rows of `weir.deliveries`. "+
 			"The counts are corrected, and this notice disappears after the next audit.",
 			"The counts of states were off by %s. That affects no item.", units.Plural(n, "item")))
 	}
 	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Is(unbilled.Drift) })
 	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
-		p := deliver.Unplaced.New("`weir usage status` and `weir usage audit` say where.",
+		p := delivery.Unplaced.New("`weir usage status` and `weir usage audit` say where.",
 			"The rows of usage differ from what the windows have.")
 		if !drifts && s.Unplaced < 0 { // no row is left without a window
 			p = p.As(problem.Warning)
@@ -97,7 +97,7 @@ func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 		all = append(all, p)
 	}
 	if len(s.Twice) > 0 {
-		p := deliver.Resent.New("This notice disappears when the provider's sums agree. If they are too high, correct the "+
+		p := delivery.Resent.New("This notice disappears when the provider's sums agree. If they are too high, correct the "+
 			"bill there, unless somebody has done so, and acknowledge the hour.",
 			"%s sent again when the provider may have forgotten the first time.", units.Agreeing(len(s.Twice), "item was", "items were"))
 		p.Item = s.Twice[0]
@@ -123,7 +123,7 @@ func troubles(f *Flow) (all []problem.Case) {
 			continue
 		}
 		if r.Report.Away != "" {
-			add(deliver.OnACopy.New(r.Report.Away+".", "`%s` sends nothing from this copy of the database.", r.Owner))
+			add(delivery.OnACopy.New(r.Report.Away+".", "`%s` sends nothing from this copy of the database.", r.Owner))
 		}
 		for _, t := range r.Report.Troubles {
 			if t.Step != relay.StepPlace || !sendsElsewhere(r.Lanes[t.Lane]) { // announced has that
@@ -131,7 +131,7 @@ func troubles(f *Flow) (all []problem.Case) {
 			}
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			n := deliver.CountingFails.New("correct what the error names; the relay tries again by itself",
+			n := delivery.CountingFails.New("correct what the error names; the relay tries again by itself",
 				"`%s` can't count usage. The rows are kept.", r.Owner)
 			n.Cause = u.Error
 			add(n)
@@ -142,7 +142,7 @@ func troubles(f *Flow) (all []problem.Case) {
 
 // failingStep describes a trouble of a relay. At first, it may be only a connection that was cut once.
 func failingStep(owner string, t relay.Trouble, now time.Time) problem.Case {
-	kind := deliver.StepFails(string(t.Step))
+	kind := delivery.StepFails(string(t.Step))
 	if waitsBriefly(t, now) {
 		return kind.New("It tries again by itself. If the lock lasts, this names its holder.",
 			"No action needed: a lock has kept `%s` from %s for a moment.", owner, t.Step.Work()).In(t.Lane).As(problem.Note)
@@ -154,7 +154,7 @@ func failingStep(owner string, t relay.Trouble, now time.Time) problem.Case {
 	if t.Blocks() {
 		n.Text += " Items wait."
 	}
-	if !t.Lasts(now) && !n.Is(deliver.RowFails, deliver.SchemaFails, deliver.ClockFails) {
+	if !t.Lasts(now) && !n.Is(delivery.RowFails, delivery.SchemaFails, delivery.ClockFails) {
 		return n.As(problem.Warning)
 	}
 	return n
@@ -170,7 +170,7 @@ func standstills(f *Flow) (all []problem.Case) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			p := deliver.Halted.New("Requeue, recover or abandon that item. The lane keeps its order, and continues then.",
+			p := delivery.Halted.New("Requeue, recover or abandon that item. The lane keeps its order, and continues then.",
 				"Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")).In(l.Lane)
 			p.Item = l.HaltedBy
 			p.By = l.Closes
@@ -188,7 +188,7 @@ func standstills(f *Flow) (all []problem.Case) {
 // page does.
 func pausedLane(f *Flow, l *Lane) problem.Case {
 	text := fmt.Sprintf("`%s` can't send, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-	p := deliver.CantSend.New("No attempts are used up, and nothing is lost. It tries again by itself", "Lane %s", text).In(l.Lane)
+	p := delivery.CantSend.New("No attempts are used up, and nothing is lost. It tries again by itself", "Lane %s", text).In(l.Lane)
 	p.Since = &l.Paused.Pause.Since
 	if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
 		p.Fix += " in " + units.Age(next.Sub(f.Now))
@@ -226,10 +226,10 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 // relay reports by itself if it has polled for long.
 func polling(f *Flow) []problem.Case {
 	if lag := f.Lag(); lag > mostLag {
-		return []problem.Case{deliver.SlotBehind.New("Find out whether the walsender is stuck, or slower than the application's writes.",
+		return []problem.Case{delivery.SlotBehind.New("Find out whether the walsender is stuck, or slower than the application's writes.",
 			"The stream is %s behind the WAL, and the counts of items are as old. Items still go out.", units.Age(lag))}
 	}
-	if f.Leader() != nil || slices.ContainsFunc(reported(f), func(p problem.Case) bool { return p.Is(deliver.Polling) }) {
+	if f.Leader() != nil || slices.ContainsFunc(reported(f), func(p problem.Case) bool { return p.Is(delivery.Polling) }) {
 		return nil
 	}
 	for _, r := range f.Relays {
@@ -240,7 +240,7 @@ func polling(f *Flow) []problem.Case {
 			replication.Connecting: "weir keeps connecting. " + stream.Reason,
 		}[stream.Mode]
 		if why != "" {
-			return []problem.Case{deliver.Polling.New("That is slower by up to `relay.poll_interval`, and just as safe. "+why,
+			return []problem.Case{delivery.Polling.New("That is slower by up to `relay.poll_interval`, and just as safe. "+why,
 				"No action needed: no relay reads the WAL. Items are found by polling.").As(problem.Note)}
 		}
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -35,7 +35,7 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 		all = append(all, n)
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]
-	add(g.problem(deliver.Queued), g.mayBeBilled(), g)
+	add(g.problem(delivery.Queued), g.mayBeBilled(), g)
 	if len(rest) == 0 {
 		return all
 	}
@@ -45,9 +45,9 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 			uncertain += g.Items
 		}
 	}
-	n := rest[0].problem(deliver.AlsoQueued)
+	n := rest[0].problem(delivery.AlsoQueued)
 	if len(rest) > 1 {
-		n = deliver.AlsoQueued.New("Run `weir queue`, which has the step for each.",
+		n = delivery.AlsoQueued.New("Run `weir queue`, which has the step for each.",
 			"%s for a decision: %s.", units.Agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].describe(n, rest...)
 	}

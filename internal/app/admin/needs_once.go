@@ -7,17 +7,17 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/cutover"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 )
 
 // This file gives one cause one problem: it drops what only follows from a lane's pause, lets no effect page beside its
@@ -25,8 +25,8 @@ import (
 
 // databaseStops are the problems that stop all work in a database. They come together, and the first explains the rest.
 var databaseStops = []*problem.Kind{
-	deliver.OnACopy, deliver.Muted, deliver.CommitFails, deliver.LookFails, deliver.HomeFails, deliver.SettleFails,
-	deliver.ClaimFails, deliver.SweepFails, deliver.DueFails, deliver.NoRelay,
+	delivery.OnACopy, delivery.Muted, delivery.CommitFails, delivery.LookFails, delivery.HomeFails, delivery.SettleFails,
+	delivery.ClaimFails, delivery.SweepFails, delivery.DueFails, delivery.NoRelay,
 }
 
 // pageOnce makes milder what follows from a problem that pages. Of two that explain each other, the first stays.
@@ -49,18 +49,18 @@ func pageOnce(problems []problem.Case) {
 // a cause of its own stays a ticket, and pages again if it outlasts the other.
 func severityBeside(cause, p problem.Case) problem.Severity {
 	stop := slices.IndexFunc(databaseStops, func(k *problem.Kind) bool { return cause.Is(k) })
-	stopsLane := cause.Lane == p.Lane && (cause.Is(waits...) || cause.Is(deliver.PlaceFails, deliver.RowFails, deliver.OtherDestination, deliver.Stalled))
+	stopsLane := cause.Lane == p.Lane && (cause.Is(waits...) || cause.Is(delivery.PlaceFails, delivery.RowFails, delivery.OtherDestination, delivery.Stalled))
 	switch {
 	case stop >= 0 && (p.Is(databaseStops[stop:]...) || p.Is(stopEffects...)),
-		p.Is(delays...) && (stop >= 0 || stopsLane || cause.Is(deliver.ClockFails)),
-		p.Is(deliver.MayHaveDied) && cause.Is(deliver.MayHaveDied),
-		p.Is(deliver.PlaceFails) && cause.Is(deliver.CommitFails, deliver.LookFails):
+		p.Is(delays...) && (stop >= 0 || stopsLane || cause.Is(delivery.ClockFails)),
+		p.Is(delivery.MayHaveDied) && cause.Is(delivery.MayHaveDied),
+		p.Is(delivery.PlaceFails) && cause.Is(delivery.CommitFails, delivery.LookFails):
 		return problem.Warning
-	case stop >= 0 && (p.Is(deliver.CountingFails) || stopsCounting(p) || p.Is(subscription.Failing)),
-		stop >= 0 && p.Is(deliver.Unserved) && !cause.Is(deliver.NoRelay),
-		cause.Is(deliver.StageFails) && p.Is(deliver.SchemaFails, deliver.Unstaged, deliver.Orphaned),
-		cause.Is(deliver.RowFails) && p.Is(deliver.RowRefused),
-		cause.Is(deliver.CountingFails) && stopsCounting(p),
+	case stop >= 0 && (p.Is(delivery.CountingFails) || stopsCounting(p) || p.Is(subscription.Failing)),
+		stop >= 0 && p.Is(delivery.Unserved) && !cause.Is(delivery.NoRelay),
+		cause.Is(delivery.StageFails) && p.Is(delivery.SchemaFails, delivery.Unstaged, delivery.Orphaned),
+		cause.Is(delivery.RowFails) && p.Is(delivery.RowRefused),
+		cause.Is(delivery.CountingFails) && stopsCounting(p),
 		stopsCounting(cause) && p.Is(count.Lags):
 		return problem.Ticket
 	}
@@ -69,8 +69,8 @@ func severityBeside(cause, p problem.Case) problem.Severity {
 
 // stopEffects come with any of the databaseStops.
 var stopEffects = []*problem.Kind{
-	deliver.Stalled, deliver.StreamFails, deliver.CheckpointFails, deliver.PresenceFails, deliver.AttendFails,
-	deliver.Polling, deliver.SlotBehind, deliver.StaleOutcomes, problem.Failed,
+	delivery.Stalled, delivery.StreamFails, delivery.CheckpointFails, delivery.PresenceFails, delivery.AttendFails,
+	delivery.Polling, delivery.SlotBehind, delivery.StaleOutcomes, problem.Failed,
 }
 
 func stopsCounting(p problem.Case) bool {
@@ -97,7 +97,7 @@ func (f *Flow) followsFromPause(p problem.Case) bool {
 	if l == nil {
 		return false
 	}
-	if p.Is(providers.CredentialsRefused) {
+	if p.Is(accounts.CredentialsRefused) {
 		return l.Paused.Paused == schedule.Unauthorized
 	}
 	return p.Is(reconcile.SumsUnread, periods.Failing, cutover.WatchFails, job.Overdue)
@@ -108,7 +108,7 @@ func repeatsDoubling(p problem.Case, others []problem.Case) bool {
 	names := func(other problem.Case) bool {
 		return other.Is(payers.Doubling) && other.Fails() && other.Lane == p.Lane
 	}
-	return p.Is(deliver.Doubled) && slices.ContainsFunc(others, names)
+	return p.Is(delivery.Doubled) && slices.ContainsFunc(others, names)
 }
 
 // joinMeters returns the problems, with one for all meters that have the same problem and the same fix. That one keeps the

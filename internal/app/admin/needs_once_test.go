@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -53,7 +53,7 @@ func TestPauseStandsForItsEffects(t *testing.T) {
 	effects := []problem.Case{
 		periods.Failing.New("", "in the lane").In("stripe"),
 		periods.Failing.New("", "in another lane").In("other"),
-		providers.CredentialsRefused.New("", "the key").In("stripe"),
+		accounts.CredentialsRefused.New("", "the key").In("stripe"),
 	}
 	for name, tt := range map[string]struct {
 		paused  string

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -28,7 +28,7 @@ func WithOwn(known []problem.Case, s relay.Status, outdated bool) []problem.Case
 	all := slices.Clone(known)
 	for _, p := range own {
 		elsewhere := func(k problem.Case) bool {
-			return p.Is(deliver.PlaceFails) && k.Is(deliver.OtherDestination) && k.Lane == p.Lane
+			return p.Is(delivery.PlaceFails) && k.Is(delivery.OtherDestination) && k.Lane == p.Lane
 		}
 		same := func(k problem.Case) bool { return k.Code == p.Code && (k.Lane == p.Lane || k.Lane == "") }
 		switch i := slices.IndexFunc(all, same); {
@@ -50,20 +50,20 @@ func laneAlarms(s relay.Status) (all []problem.Case) {
 			all = append(all, k.New("", "%s", k.Title).In(lane))
 		}
 	}
-	add(deliver.Unstaged, "", s.Halves.Unstaged > 0)
-	add(deliver.Orphaned, "", s.Halves.Orphaned > 0)
+	add(delivery.Unstaged, "", s.Halves.Unstaged > 0)
+	add(delivery.Orphaned, "", s.Halves.Orphaned > 0)
 	for _, lane := range s.Unserved {
-		add(deliver.Unserved, lane, true)
+		add(delivery.Unserved, lane, true)
 	}
 	for _, l := range s.Lanes {
 		rests := l.Paused == control.Paused && !l.Bills
-		add(deliver.Halted, l.Name, l.HaltedBy != 0)
-		add(deliver.CantSend, l.Name, l.Paused == schedule.Unauthorized)
-		add(deliver.SentElsewhere, l.Name, l.Elsewhere > 0)
-		add(deliver.Behind, l.Name, deref(l.OldestSeconds) > behindAfter.Seconds() && !rests)
-		add(deliver.Queued, "", l.Attention[machine.Rejected]+l.Attention[machine.Quarantined] > 0)
+		add(delivery.Halted, l.Name, l.HaltedBy != 0)
+		add(delivery.CantSend, l.Name, l.Paused == schedule.Unauthorized)
+		add(delivery.SentElsewhere, l.Name, l.Elsewhere > 0)
+		add(delivery.Behind, l.Name, deref(l.OldestSeconds) > behindAfter.Seconds() && !rests)
+		add(delivery.Queued, "", l.Attention[machine.Rejected]+l.Attention[machine.Quarantined] > 0)
 		if l.Attention[machine.Uncertain] > 0 {
-			all = append(all, deliver.Queued.New("", "Items are uncertain").As(problem.Page))
+			all = append(all, delivery.Queued.New("", "Items are uncertain").As(problem.Page))
 		}
 	}
 	return all

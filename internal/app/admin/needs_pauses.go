@@ -9,9 +9,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 const (
@@ -88,17 +88,17 @@ func (f *Flow) PauseProblem(l *Lane) problem.Case {
 	waiting := l.WaitingSince()
 	switch {
 	case near(pause.HorizonEnds, 0):
-		return as(deliver.PausedTooLong, "Items that were tried before the pause are past their horizon, and will become uncertain: run "+resume+".")
+		return as(delivery.PausedTooLong, "Items that were tried before the pause are past their horizon, and will become uncertain: run "+resume+".")
 	case near(pause.HorizonEnds, min(pauseNotice, pause.horizon/2)):
-		p := as(deliver.PausedTooLong, "Items that were tried before the pause become uncertain when their horizon ends: run "+resume+".")
+		p := as(delivery.PausedTooLong, "Items that were tried before the pause become uncertain when their horizon ends: run "+resume+".")
 		p.By = pause.HorizonEnds
 		p.Resend = true
 		return p
 	case bills && waiting != nil:
-		return as(deliver.PausedTooLong, "Usage that waits misses its invoice if that closes meanwhile: run "+resume+" as soon as you can.").
+		return as(delivery.PausedTooLong, "Usage that waits misses its invoice if that closes meanwhile: run "+resume+" as soon as you can.").
 			As(problem.Warning)
 	}
-	p := as(deliver.Paused, "Nothing is lost, and the order is kept. "+resume+" ends the pause.")
+	p := as(delivery.Paused, "Nothing is lost, and the order is kept. "+resume+" ends the pause.")
 	if bills && f.Age(pause.Since) > longPause || waiting != nil && f.Age(*waiting) > forgottenAfter {
 		return p.As(problem.Ticket)
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/keyaccount"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // noRelayAfter is how long events may wait after the last relay has stopped in order. A scheduled weir run --once comes
@@ -25,13 +25,13 @@ const noRelayAfter = 2 * behindAfter
 func noRelay(f *Flow) []problem.Case {
 	switch {
 	case f.mutedRole != "":
-		return []problem.Case{deliver.Muted.New(
+		return []problem.Case{delivery.Muted.New(
 			"Have the owner run `weir migrate roles`; `weir doctor` lists what is missing. The relays then continue by themselves.",
 			"Relays are connected, but their role `%s` has lost privileges, so they can't report. Nothing is lost.", f.mutedRole)}
 	case f.Runs():
 		return nil
 	}
-	n := deliver.NoRelay.New("Start `weir run`: it continues where it stopped.", "No relay runs. Nothing is lost; nothing is sent either.")
+	n := delivery.NoRelay.New("Start `weir run`: it continues where it stopped.", "No relay runs. Nothing is lost; nothing is sent either.")
 	if f.fellSilent() {
 		n.Fix += " If it still runs, it is cut off from Postgres, and its log says why."
 	}
@@ -88,7 +88,7 @@ func announced(f *Flow) (all []problem.Case) {
 			}
 			if waits != "" && !r.Silent && !listed[c] { // a silent relay can't take back what has been fixed since
 				listed[c] = true
-				all = append(all, deliver.OldItemsWait.New("Search that relay's log for the lane's name, and follow the hint there.",
+				all = append(all, delivery.OldItemsWait.New("Search that relay's log for the lane's name, and follow the hint there.",
 					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if sendsElsewhere(l) {
@@ -97,11 +97,11 @@ func announced(f *Flow) (all []problem.Case) {
 				if l.Aside == home.NeedsName {
 					fix = home.NameAdvice
 				}
-				all = append(all, deliver.OtherDestination.New(fix,
+				all = append(all, delivery.OtherDestination.New(fix,
 					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
-				p := deliver.SentElsewhere.New(sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind),
+				p := delivery.SentElsewhere.New(sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind),
 					"Another database sends items with the same identities: the provider already had %s of lane `%s` before `%s` sent them.",
 					units.Plural(l.Elsewhere, "item"), name, r.Owner).In(name)
 				p.Item = l.ElsewhereItem
@@ -141,7 +141,7 @@ func reported(f *Flow) []problem.Case {
 				q.Since = p.Since
 				return reflect.DeepEqual(q, p)
 			}
-			anotherStreams := p.Is(deliver.Polling) && f.Leader() != nil
+			anotherStreams := p.Is(delivery.Polling) && f.Leader() != nil
 			if !anotherStreams && !slices.ContainsFunc(all, same) {
 				all = append(all, p)
 			}
@@ -156,7 +156,7 @@ func deadRelays(f *Flow) (all []problem.Case) {
 		return nil
 	}
 	for _, r := range f.Dead {
-		p := deliver.DeadRelay.New(
+		p := delivery.DeadRelay.New(
 			"Start it again, or another in its place. If you mean to run fewer relays, restart one of the others.",
 			"Relay `%s` has died or lost the database, and none has replaced it. The others go on.", r.Owner)
 		p.Since = &r.SeenAt
@@ -174,7 +174,7 @@ const (
 
 // slotAtRisk asks the server, not the relays: a slot keeps most WAL when none of them runs.
 func slotAtRisk(f *Flow) []problem.Case {
-	n := deliver.SlotAtRisk.New("", "")
+	n := delivery.SlotAtRisk.New("", "")
 	switch s := deref(f.Slot); {
 	case s.Lost:
 		n.Text = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name)

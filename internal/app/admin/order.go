@@ -8,9 +8,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 

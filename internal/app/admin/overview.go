@@ -10,11 +10,11 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // Overview is the one model of weir's health: the console, weir top, weir status, weir doctor and the relay's log and
@@ -194,19 +194,19 @@ func (db *Database) Findings(ctx context.Context) (found []problem.Case) {
 		return append(db.inspect(ctx, db.Settings.Replication.Slot), problem.Unchecked("Relays and lanes", err))
 	}
 	for _, r := range o.Relays {
-		found = append(found, deliver.NoRelay.New("",
+		found = append(found, delivery.NoRelay.New("",
 			"%s runs version %s, seen %s ago", r.Owner, r.Version, units.Age(o.Age(r.Heard))).As(problem.Passing))
 	}
 	for _, g := range o.Unverified {
-		p := deliver.Unverified.New("", "%s", g.Text)
+		p := delivery.Unverified.New("", "%s", g.Text)
 		if g.Link == Invoiced && o.Invoices.Of(g.Lane).Problem != "" && o.stoppedByProvider(g.Lane) == nil {
 			p = p.As(problem.Warning)
 			p.Fix = "relays try again by themselves: see docs/billing/invoices.md for the permissions and requests that they need"
 		}
 		found = append(found, p)
 	}
-	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(deliver.Unserved) }) {
-		found = append(found, deliver.Unserved.New("", "every waiting item has a lane").As(problem.Passing))
+	if o.BacklogErr == nil && !slices.ContainsFunc(o.Needs, func(p problem.Case) bool { return p.Is(delivery.Unserved) }) {
+		found = append(found, delivery.Unserved.New("", "every waiting item has a lane").As(problem.Passing))
 	}
 	return append(found, o.Problems()...)
 }

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/tenanthold"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/prospect"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/prospect"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 

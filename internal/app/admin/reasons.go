@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 

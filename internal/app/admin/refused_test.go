@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
 // An action moves every item that the database lets it move, and says why it left the others.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 

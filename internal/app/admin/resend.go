@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -8,10 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -3,8 +3,8 @@ package admin
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/verify/prospect"
+	"github.com/weir-relay/weir/internal/billing/prospect"
+	"github.com/weir-relay/weir/internal/delivery/action"
 	"github.com/weir-relay/weir/machine"
 )
 

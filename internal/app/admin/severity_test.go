@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
@@ -90,9 +90,9 @@ func TestWhomASituationCalls(t *testing.T) {
 		"the slot may fill the disk": {"slot.at_risk page", func(s *situation) { s.flow.Slot = &Slot{RetainedBytes: 5 << 30} }},
 		"the stream is far behind":   {"slot.behind ticket", func(s *situation) { s.report.Stream = monitor.Stream{Mode: replication.Streaming, LagSeconds: 1000} }},
 		"the counts were wrong":      {"counts.drift ticket", func(s *situation) { s.report.Stream = monitor.Stream{Mode: replication.Streaming, Drift: 1} }},
-		"no relay has read for long": {"polling.stream ticket", func(s *situation) { s.report.Problems = []problem.Case{deliver.Polling.New("", "")} }},
+		"no relay has read for long": {"polling.stream ticket", func(s *situation) { s.report.Problems = []problem.Case{delivery.Polling.New("", "")} }},
 		"another relay reads the WAL": {"", func(s *situation) {
-			s.report.Problems = []problem.Case{deliver.Polling.New("", "")}
+			s.report.Problems = []problem.Case{delivery.Polling.New("", "")}
 			s.report.Stream.Mode = replication.Streaming
 		}},
 	} {
@@ -108,7 +108,7 @@ func TestWhomASituationCalls(t *testing.T) {
 func TestEachStepHasAKind(t *testing.T) {
 	for _, step := range relay.Steps {
 		trouble := relay.Trouble{Step: step}
-		if k := deliver.StepFails(string(step)); k.Title == k.Code || trouble.Blocks() && k.Severity != problem.Page {
+		if k := delivery.StepFails(string(step)); k.Title == k.Code || trouble.Blocks() && k.Severity != problem.Page {
 			t.Errorf("step %s has the kind %+v", step, k)
 		}
 	}
@@ -117,7 +117,7 @@ func TestEachStepHasAKind(t *testing.T) {
 // A database that answers may still refuse the overview, or the relay's report.
 func TestRelayAlertsWithoutTheOverview(t *testing.T) {
 	unread := problem.Failed.New("", "weir's state can't be checked")
-	noReport := deliver.NoRelay.New("", "No relay runs.")
+	noReport := delivery.NoRelay.New("", "No relay runs.")
 	blocked := relay.Status{Troubles: []relay.Trouble{{Step: relay.StepLook, Since: time.Now().Add(-time.Minute)}}}
 	behind := relay.Status{Lanes: []relay.LaneStatus{{Name: "eu", OldestSeconds: new(400.0)}}}
 	queued := relay.Status{Lanes: []relay.LaneStatus{{Attention: map[machine.State]int64{machine.Rejected: 1, machine.Uncertain: 1}}}}
@@ -131,7 +131,7 @@ func TestRelayAlertsWithoutTheOverview(t *testing.T) {
 		"writes are refused":       {[]problem.Case{noReport}, blocked, false, "trouble.look page"},
 		"a connection was cut":     {nil, relay.Status{Troubles: []relay.Trouble{{Step: relay.StepLook, Since: time.Now()}}}, false, ""},
 		"behind":                   {[]problem.Case{unread}, behind, true, "unchecked.failed ticket, delayed.behind page"},
-		"behind for a known cause": {[]problem.Case{deliver.Failing.New("", "").In("eu")}, behind, true, "delayed.failing page"},
+		"behind for a known cause": {[]problem.Case{delivery.Failing.New("", "").In("eu")}, behind, true, "delayed.failing page"},
 		"the overview knows best":  {nil, behind, false, ""},
 		"an uncertain item":        {nil, queued, true, "reason.items page"},
 	} {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/purpose"
-	"github.com/weir-relay/weir/internal/core/tenanthold"
-	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
+	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -3,8 +3,8 @@ package admin
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // Todo is what weir queue prints.

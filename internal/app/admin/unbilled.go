@@ -11,10 +11,10 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/queue"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -164,7 +164,7 @@ func withoutParts(problems, inspected []problem.Case) []problem.Case {
 func (db *Database) problemParts(ctx context.Context, problems []problem.Case) (parts []unbilled.Part, _ error) {
 	escaped := false
 	for _, p := range problems {
-		leavesUnbilled := p.Unbilled || p.Is(deliver.CountingFails)
+		leavesUnbilled := p.Unbilled || p.Is(delivery.CountingFails)
 		if !leavesUnbilled {
 			continue
 		}

@@ -13,11 +13,11 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -58,14 +58,14 @@ func (m Misaddressed) Words() string {
 }
 
 // OfItems reports whether a problem counts items of the queue, whose groups have the advice.
-func OfItems(p problem.Case) bool { return p.Is(deliver.Queued, deliver.AlsoQueued) }
+func OfItems(p problem.Case) bool { return p.Is(delivery.Queued, delivery.AlsoQueued) }
 
 // offerCustomers adds a decision for each customer that Stripe doesn't have to the problem that counts its items.
 func (db *Database) offerCustomers(ctx context.Context, o *Overview, groups []Group) {
 	group := slices.IndexFunc(groups, Group.NeedsCustomer)
-	kind := deliver.Queued
+	kind := delivery.Queued
 	if group > 0 {
-		kind = deliver.AlsoQueued
+		kind = delivery.AlsoQueued
 	}
 	i := slices.IndexFunc(o.Needs, func(p problem.Case) bool { return p.Is(kind) })
 	if group < 0 || i < 0 {

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 )
 
 // This file decides when a problem is due. One that pages is due now, and the others can wait for working hours.
@@ -35,8 +35,8 @@ func (f *Flow) behindAt(l *Lane) *time.Time {
 
 var (
 	// delays are the problems of a lane that sends what it can, and waits all that say why a lane's items wait.
-	delays = []*problem.Kind{deliver.Behind, deliver.Failing, deliver.Unanswered, deliver.MayHaveDied, deliver.Doubled}
-	waits  = append([]*problem.Kind{deliver.Halted, deliver.CantSend, deliver.Paused, deliver.PausedTooLong}, delays...)
+	delays = []*problem.Kind{delivery.Behind, delivery.Failing, delivery.Unanswered, delivery.MayHaveDied, delivery.Doubled}
+	waits  = append([]*problem.Kind{delivery.Halted, delivery.CantSend, delivery.Paused, delivery.PausedTooLong}, delays...)
 )
 
 // explainsWait reports whether a problem is why the events of a lane wait.
@@ -44,7 +44,7 @@ func explainsWait(p problem.Case, l *Lane) bool {
 	switch {
 	case p.Is(subscription.Failing, subscription.RowsHeld):
 		return l.InTable != nil
-	case p.Is(deliver.CountingFails), p.Is(count.Lags):
+	case p.Is(delivery.CountingFails), p.Is(count.Lags):
 		return l.InUsage != nil
 	}
 	return p.Lane == l.Lane && p.Is(waits...)
@@ -63,7 +63,7 @@ func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 		if l.StalledInTable() {
 			what, fix = "a row of `"+l.InTable.Table+"`", "`weir subscriptions` says why, and whether the backlog shrinks."
 		}
-		p := deliver.Behind.New(fix,
+		p := delivery.Behind.New(fix,
 			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(waited))
 		all = append(all, p.In(l.Lane).As(problem.Warning))
 	}

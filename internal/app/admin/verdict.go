@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // Retitle sets the Title and the Subtitle, also for a page that has read more than the overview, with these results.

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // withCustomers returns a set-up whose Stripe has only the customers own_id and cus_gone.

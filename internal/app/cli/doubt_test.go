@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/migrations"
 )

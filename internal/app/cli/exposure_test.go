@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/payers"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )

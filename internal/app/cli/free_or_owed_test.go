@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/delivery/audit"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )

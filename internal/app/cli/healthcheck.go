@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/redact"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // healthcheckCommand returns weir healthcheck, which asks a relay whether it is ready and making progress.

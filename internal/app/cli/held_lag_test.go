@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/onpurpose"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/billing/fromstripe/reports"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/providers/stripe/reports"
 )
 
 // handledSQL adds records whose ids are their ages in days.

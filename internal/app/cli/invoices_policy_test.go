@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/invoice/store"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

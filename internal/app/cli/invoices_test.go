@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

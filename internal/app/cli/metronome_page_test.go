@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	lab "github.com/weir-relay/weir/internal/trial/process"
 )
 

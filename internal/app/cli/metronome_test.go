@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // metronomeSite is a database whose lane billing sends to a Metronome with the customer acme.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/citus"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 func migrateCitusCommand() *kit.Command {

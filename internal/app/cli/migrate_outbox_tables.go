@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
 )
 
 // outboxPreview is what applying the outbox tables would begin or end.

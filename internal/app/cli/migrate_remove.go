@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/removal"
+	"github.com/weir-relay/weir/internal/app/removal"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 func migrateRemoveCommand() *kit.Command {

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/engine/removal"
+	"github.com/weir-relay/weir/internal/app/removal"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/migrations"

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

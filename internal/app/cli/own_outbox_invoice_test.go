@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 	olditems "github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )

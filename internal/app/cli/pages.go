@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // consoleCommand returns weir console, which serves the web pages.

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/fault"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // A subscription gives edges only once its first invoice is paid, and then from its start.

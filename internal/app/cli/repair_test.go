@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-relay/weir/internal/billing/fromstripe/reports"
+	"github.com/weir-relay/weir/internal/delivery/stripe/evidence"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
-	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
-	"github.com/weir-relay/weir/internal/providers/stripe/reports"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -3,7 +3,7 @@ package cli
 import (
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )

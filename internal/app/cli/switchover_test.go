@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/doctor"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
 )
 
 // switched is a database whose standby has just been promoted.

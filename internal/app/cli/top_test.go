@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/feature/status"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // contracted is a site at Metronome whose customer acme has had a contract for three days.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

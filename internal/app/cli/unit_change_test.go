@@ -3,8 +3,8 @@ package cli
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	"github.com/weir-relay/weir/internal/delivery/action"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

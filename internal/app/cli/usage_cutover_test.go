@@ -19,11 +19,11 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/feature/switching"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // reportTokens posts usage to Stripe, as a job that knows nothing of weir does.

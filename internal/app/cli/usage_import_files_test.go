@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/weir-relay/weir/internal/engine/collect/bulk"
+	"github.com/weir-relay/weir/internal/billing/bulk"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	lab "github.com/weir-relay/weir/internal/trial/process"
 )

@@ -10,9 +10,9 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/doctor"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

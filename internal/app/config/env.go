@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 )
 
 // environment returns the WEIR_ variables that are set. An empty one counts as unset, because container tools pass missing

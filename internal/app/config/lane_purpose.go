@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 )
 
 // CarriesUsage reports whether these settings send usage through a lane: it sends to a billing provider, says that it

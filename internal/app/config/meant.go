@@ -1,7 +1,7 @@
 package config
 
 import (
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/report"
 )
 
 // Means reports whether the settings say that the cause of a warning is intended: expire_after is written out as 0.

@@ -1,7 +1,7 @@
 package config
 
 import (
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count/store"
 )
 
 // MeterAnswers returns what usage.meters says about usage that could be billed twice. It has no Misdirected meters: only

@@ -5,9 +5,9 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // MeterQuestions compares usage.meters with the stored meters, and returns at most one problem for each. Relays don't

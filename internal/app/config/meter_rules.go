@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/store"
 )
 
 // This file doubts settings of meters that would make a wrong bill, and that only the stored meters tell from good ones.

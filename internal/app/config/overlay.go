@@ -16,7 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/core/purpose"
+	"github.com/weir-relay/weir/internal/delivery/provider"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/purge"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 )
 
 // lookUp ends the refusal of a name if weir can't tell which one was meant.

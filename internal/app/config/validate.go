@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/freeusage"
-	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/settle"
+	"github.com/weir-relay/weir/internal/delivery/sums/freeusage"
 )
 
 // validate checks what the packages can't check for their own settings: how these fit together.

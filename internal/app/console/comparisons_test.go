@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

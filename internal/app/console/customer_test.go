@@ -13,9 +13,9 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/explain"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
-	invoicefeeds "github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	invoicefeeds "github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 )
 
 func TestDecisionNeedsRoleReasonAndToken(t *testing.T) {

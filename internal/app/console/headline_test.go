@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/core/control"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 )
 
 // glance reads what every page shows. The pages about several databases depend on none of them.

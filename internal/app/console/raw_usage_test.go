@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
 )
 
 // In an outage, rows keep coming while no item is made, and a window has far more rows than wait.

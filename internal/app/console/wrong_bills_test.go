@@ -4,7 +4,7 @@ import (
 	"html"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/redact"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -35,17 +35,17 @@ func TestStripeLaneReports(t *testing.T) {
 	}
 	var said strings.Builder
 	registry := prometheus.NewRegistry()
-	accounts := newBillingLanes(loaded, slog.New(slog.NewTextHandler(&said, nil)), registry)
-	if err := accounts.open(); err != nil {
+	billed := newBillingLanes(loaded, slog.New(slog.NewTextHandler(&said, nil)), registry)
+	if err := billed.open(); err != nil {
 		t.Fatal(err)
 	}
-	found := []problem.Case{providers.Issue("no_meters", true, "", "there are none", "create one")}
-	accounts.lanes[0].report(found, nil)
-	accounts.lanes[0].report(found, nil)
+	found := []problem.Case{accounts.Issue("no_meters", true, "", "there are none", "create one")}
+	billed.lanes[0].report(found, nil)
+	billed.lanes[0].report(found, nil)
 	if n := strings.Count(said.String(), "there are none"); n != 1 {
 		t.Errorf("said %d times:\n%s", n, &said)
 	}
-	if got := accounts.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "there are none") {
+	if got := billed.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "there are none") {
 		t.Errorf("want the issue in the relay's report, got %+v", got)
 	}
 	const want = `
@@ -60,14 +60,14 @@ weir_stripe_mode_mismatches_total{exporter="stripe"} 0
 	if err := testutil.GatherAndCompare(registry, strings.NewReader(want)); err != nil {
 		t.Error(err)
 	}
-	accounts.lanes[0].report(nil, errors.New("no route"))
-	if n := testutil.CollectAndCount(accounts.findings); n != 0 {
+	billed.lanes[0].report(nil, errors.New("no route"))
+	if n := testutil.CollectAndCount(billed.findings); n != 0 {
 		t.Errorf("%d gauges keep their value while Stripe can't be asked", n)
 	}
 	item := machine.Item{SubjectKind: "usage", Mode: "test", ClaimedAt: time.Now(),
 		Payload: fmt.Appendf(nil, `{"customer": "cus_1", "meter": "m", "value": 1, "timestamp": %d}`, time.Now().Unix())}
-	outcomes := accounts.lanes[0].Exporter.Deliver(t.Context(), []machine.Item{item})
-	if n := testutil.ToFloat64(accounts.mismatches); n != 1 {
+	outcomes := billed.lanes[0].Exporter.Deliver(t.Context(), []machine.Item{item})
+	if n := testutil.ToFloat64(billed.mismatches); n != 1 {
 		t.Errorf("want 1 mismatch, got %v after %+v", n, outcomes)
 	}
 }

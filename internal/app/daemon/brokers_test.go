@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/job"
+	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/relay"
 )
 

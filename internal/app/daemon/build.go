@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"strconv"
 
-	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/migrations"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/console"
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/base/metric"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // Config holds what Run needs.

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -108,7 +108,7 @@ func newBrokers(sending []relay.LaneConfig, log *slog.Logger) (all brokers) {
 	for _, l := range sending {
 		if e, ok := l.Exporter.(exporter.Broker); ok {
 			d := &destination{name: l.Name, check: "check of the broker", log: log.With("lane", l.Name)}
-			d.ask = func(ctx context.Context) ([]problem.Case, error) { return lanes.Check(ctx, e, providers.Broker), nil }
+			d.ask = func(ctx context.Context) ([]problem.Case, error) { return lanes.Check(ctx, e, accounts.Broker), nil }
 			d.tell = func(found []problem.Case, _ error) { d.note(found) }
 			all = append(all, d)
 		}

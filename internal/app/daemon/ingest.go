@@ -5,9 +5,9 @@ import (
 	"net/http"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/internal/engine/collect/ingest"
+	"github.com/weir-relay/weir/internal/billing/ingest"
 )
 
 // maxProducers limits the connections that bring usage: each client keeps some.

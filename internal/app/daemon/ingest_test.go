@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/weir-relay/weir/internal/engine/collect/ingest"
+	"github.com/weir-relay/weir/internal/billing/ingest"
 )
 
 func TestIngestMetrics(t *testing.T) {

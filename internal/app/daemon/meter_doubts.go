@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
 )
 
 // meterDoubts has the meters whose settings this relay must not store.
@@ -34,7 +34,7 @@ func (w *work) doubtMeters(ctx context.Context) error {
 	for _, l := range w.accounts.lanes {
 		for _, p := range l.found.get() { // its check has logged it
 			for name, m := range sorted.Map(c.Usage.Meters) {
-				if p.Is(providers.WrongFormula) && m.Lane == l.name && c.Event(name) == p.Meter {
+				if p.Is(accounts.WrongFormula) && m.Lane == l.name && c.Event(name) == p.Meter {
 					names = append(names, name)
 				}
 			}

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/queue"
-	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/base/metric"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/relay"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // newCustomersJob looks up a lane's new customers. It makes no statement unless this relay has sent an item since.

@@ -10,10 +10,10 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/relay"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/shards"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/logtap"
+	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/metric"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // followPayers adds what copies the application's view of customers, and what stands in for a learner of periods in

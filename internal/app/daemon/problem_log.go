@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 const (

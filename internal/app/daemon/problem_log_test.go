@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // The log says once that an incident began and once that it ended, whether a part or the health check notices it.
@@ -49,7 +49,7 @@ func TestIncidentIsLoggedOnce(t *testing.T) {
 				case "none":
 					l.update(t.Context(), nil)
 				default:
-					l.update(t.Context(), []problem.Case{deliver.CantSend.New("", "").As(levels[step])})
+					l.update(t.Context(), []problem.Case{delivery.CantSend.New("", "").As(levels[step])})
 				}
 			}
 			if got := strings.Join(strings.Fields(strings.ReplaceAll(out.String(), "msg=", "")), " "); got != want {

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers/stripe/reports"
+	"github.com/weir-relay/weir/internal/billing/fromstripe/reports"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 )
 
 // reconcile adds the billing lanes' reconcilers, and returns them by lane. Where reconciling is off, they only compare

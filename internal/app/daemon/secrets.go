@@ -6,9 +6,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // secretWatch reports the lanes whose secret was replaced by one that can't be used. Such a lane works until its old
@@ -28,7 +28,7 @@ func (w *secretWatch) check(context.Context) {
 	var found []problem.Case
 	for lane := range sorted.Map(w.config.Lanes) {
 		if err := w.config.CheckSecretFiles(lane); err != nil {
-			p := providers.SecretFile.New(
+			p := accounts.SecretFile.New(
 				"Correct the file before the old secret expires or the relay restarts.",
 				"A relay still uses the old secret of lane `%s`, since it can't use the new one: %v", lane, err)
 			found = append(found, p.In(lane))

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
 // share is the part of a lane's rate that one process has among several databases, which have no database in common to

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
 	"github.com/weir-relay/weir/machine"
 )
 

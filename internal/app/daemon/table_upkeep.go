@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // tableUpkeep runs the upkeep of followed tables every minute, and in between for a flush that waits for it.

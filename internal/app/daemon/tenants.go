@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/databases"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // A tenant's first item waits for a comparison. Without tenants to compare, only a database that is new to the list does.

@@ -1,8 +1,8 @@
 package daemon
 
 import (
-	"github.com/weir-relay/weir/internal/core/metric"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/base/metric"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
 )
 
 // mostUnbilledSeries limits each metric, since a producer can make up any number of meters.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
 // readPeriods returns the states of the lanes, and has each lane hold only what its state says.

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count/databases"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/billing/count/databases"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -72,7 +72,7 @@ func (d *Doctor) ok(check, format string, args ...any) { d.add(check, OK, "", fo
 func finding(check string, l Level, fix, format string, args ...any) Finding {
 	f := Finding{Check: check, Level: l, What: fmt.Sprintf(format, args...), Fix: fix}
 	if l != OK {
-		f.Code = deliver.Setup.Named(strings.Fields(check)[0]).Code
+		f.Code = delivery.Setup.Named(strings.Fields(check)[0]).Code
 	}
 	return f
 }

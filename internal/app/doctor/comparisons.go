@@ -3,7 +3,7 @@ package doctor
 import (
 	"context"
 
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 )
 
 // comparisons names the followed tables that agree with their usage, and what was left out. The overview reports those

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/payers"
 )
 
 // customers checks that the provider has some of a lane's recent customers: it accepts the usage of any id, such as one of

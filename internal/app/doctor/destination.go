@@ -5,8 +5,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/keyaccount"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/relay"
 )
 

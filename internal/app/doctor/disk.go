@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/core/purpose"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/purge"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // This file estimates the size at which weir's tables will level off.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // This file estimates what it costs to send usage within seconds: disk space, and events at the provider.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/core/purge"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

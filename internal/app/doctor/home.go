@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/delivery/home"
 )
 
 // home checks whether the database is the original or a copy.

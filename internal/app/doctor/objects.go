@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/audit"
+	"github.com/weir-relay/weir/internal/delivery/audit"
 	"github.com/weir-relay/weir/migrations"
 )
 

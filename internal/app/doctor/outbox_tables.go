@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 )
 
 // outboxTables checks the subscriptions that empty a table. The check health reports those whose rows wait.

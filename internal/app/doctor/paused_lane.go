@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/deliver/schedule"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/relay"
 )
 
@@ -44,7 +44,7 @@ func takesNothing(ctx context.Context, e exporter.Exporter, found []Finding) (no
 
 // pauseOf returns the index of the problem that the relays have paused a lane, or -1.
 func (d *Doctor) pauseOf(lane string) int {
-	return slices.IndexFunc(d.problems, func(p problem.Case) bool { return p.Is(deliver.CantSend) && p.Lane == lane })
+	return slices.IndexFunc(d.problems, func(p problem.Case) bool { return p.Is(delivery.CantSend) && p.Lane == lane })
 }
 
 // joinPause adds the failure of a destination to the finding that the relays' lane is paused, if those relays have these

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/server"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery"
 )
 
 // Providers asks the destination of each lane whether it would accept items: once, however many databases are examined.
@@ -95,7 +95,7 @@ func ask(ctx context.Context, c *config.Config, lane string, log *slog.Logger) p
 	e := opened.Exporter
 	var found []Finding
 	if e, ok := e.(exporter.Checked); ok {
-		for _, p := range lanes.Check(asking, e, deliver.Setup.Named("lane")) {
+		for _, p := range lanes.Check(asking, e, delivery.Setup.Named("lane")) {
 			found = append(found, findingOf(check, p))
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/server"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/control"
-	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
+	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/machine"
 )
 

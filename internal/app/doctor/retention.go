@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/purge"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // oldestChecked is how many of the oldest items the check of retention looks at.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/home"
+	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 )
 
 // subscriptions is the check of weir doctor whether the rows of subscriptions become items.

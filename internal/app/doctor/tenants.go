@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/billing/count/databases"
 )
 
 // tenants names the first tenants whose windows are held until somebody moves them, and reads the name for sameNames.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
 )
 
 // upkeep checks that vacuum can keep the tables small.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/prospect"
+	"github.com/weir-relay/weir/internal/billing/prospect"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // book is the facts about one account in one span.

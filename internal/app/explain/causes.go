@@ -1,6 +1,6 @@
 package explain
 
-import "github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+import "github.com/weir-relay/weir/internal/billing/invoice/verdict"
 
 // place is where a bill shows a cause that the comparison of invoices has stored.
 type place int

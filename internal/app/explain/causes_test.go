@@ -9,13 +9,13 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // Most causes aren't exported, so only the source of package verdict lists them all.
 func declaredCauses(t *testing.T) map[verdict.Code]bool {
-	paths, err := filepath.Glob("../../engine/verify/invoice/verdict/*.go")
+	paths, err := filepath.Glob("../../billing/invoice/verdict/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}

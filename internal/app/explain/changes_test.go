@@ -7,8 +7,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/count/divide"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/count/divide"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
 )
 
 // Config holds what Read needs.

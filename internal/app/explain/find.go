@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // recentSQL finds the customers of a tenant that only has items of its own. No index leads to them, so it looks at the newest.

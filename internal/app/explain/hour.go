@@ -12,7 +12,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // The limits of an hour's list of items.

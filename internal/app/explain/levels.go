@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // levels adds up a book of the aggregate last. The total is the sum of each series' latest level, and the provider has the value

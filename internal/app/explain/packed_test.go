@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-relay/weir/internal/engine/retention"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 	"github.com/weir-relay/weir/internal/lab/effort"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/engine/count/databases"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/count/databases"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

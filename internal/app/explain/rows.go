@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // Raw usage has one index, on the transaction that wrote it. So a search bisects the transactions for the place where the

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // sort makes a book for each account and period that has usage or a line.

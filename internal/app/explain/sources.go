@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/fanout"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/fanout"
 )
 
 // sources are all databases, in their order.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
 )
 
 // readUnbilled reads each database's unbilled usage, once. If that fails, the report goes on and says so.

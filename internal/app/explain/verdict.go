@@ -7,8 +7,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/core/settle"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/settle"
 )
 
 // compared reports whether the comparison has stored what it expects of the line.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/machine"
 )
 

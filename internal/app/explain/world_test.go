@@ -12,12 +12,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/scope"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // Answering returns a new command that gives an answer, with its arguments as flags. It is nil if no feature has it.
@@ -46,7 +46,7 @@ func (c *Command) below(words []string) *Command {
 	return nil
 }
 
-// applying returns the command of an answer that its engine applies.
+// applying returns the command of an answer that its own package applies.
 func applying(answer *problem.Answer, args problem.Args) *Command {
 	c := &Command{Confirm: action.Signed}
 	var pairs []string

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // Kept returns the command that performs a preview that the database has stored.

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/setting"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )

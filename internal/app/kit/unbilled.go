@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
 )
 
 // Unbilled prints a table of unbilled usage, if there is any. It names the largest tenants of each meter and reason.

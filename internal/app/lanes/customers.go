@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
 )
 
 // Presence says whether a billing provider has a customer.

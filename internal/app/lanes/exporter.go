@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // New returns the exporter of a lane, with the settings and secrets of the configuration. Its error is a

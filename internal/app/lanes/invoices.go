@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-relay/weir/internal/app/shards"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
+	"github.com/weir-relay/weir/internal/billing/invoice/scope"
+	"github.com/weir-relay/weir/internal/delivery/home"
 )
 
 // Invoiced returns the databases whose total is compared with invoices.

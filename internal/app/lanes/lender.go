@@ -2,7 +2,7 @@ package lanes
 
 import (
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/allowance"
+	"github.com/weir-relay/weir/internal/delivery/sums/allowance"
 	"github.com/weir-relay/weir/machine"
 )
 

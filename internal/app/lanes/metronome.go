@@ -9,12 +9,12 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers"
-	"github.com/weir-relay/weir/internal/providers/metronome/environment"
-	"github.com/weir-relay/weir/internal/providers/metronome/frommetronome"
+	"github.com/weir-relay/weir/internal/billing/frommetronome"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -51,12 +51,12 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	b.Inspect = func(ctx context.Context) (found []problem.Case, _ error) {
 		issues, err := env.Inspect(ctx)
 		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
-			return []problem.Case{providers.MetersUnreadable.New(
+			return []problem.Case{accounts.MetersUnreadable.New(
 				"correct metronome.token, unless it is meant for ingesting only",
 				"the billable metrics aren't checked: %v", err)}, nil
 		}
 		for _, issue := range issues {
-			found = append(found, providers.Issue(issue.Code, issue.Severity == exporter.Error, issue.Event, issue.What, issue.Fix))
+			found = append(found, accounts.Issue(issue.Code, issue.Severity == exporter.Error, issue.Event, issue.What, issue.Fix))
 		}
 		return found, err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/ledger"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
 // Offline returns what the items of a lane that bills count for. That takes no request, so a lane without credentials

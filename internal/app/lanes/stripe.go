@@ -9,17 +9,17 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/periods"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/combinations"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
-	"github.com/weir-relay/weir/internal/providers/stripe/fromstripe"
-	"github.com/weir-relay/weir/internal/providers/stripe/reports"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/fromstripe"
+	"github.com/weir-relay/weir/internal/billing/fromstripe/reports"
+	"github.com/weir-relay/weir/internal/billing/periods"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/combinations"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -80,7 +80,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 
 func stripeProblems(issues []account.Issue, err error) (found []problem.Case, _ error) {
 	for _, issue := range issues {
-		found = append(found, providers.Issue(issue.Code, issue.Severity == account.Error, issue.Meter, issue.Detail, issue.Hint))
+		found = append(found, accounts.Issue(issue.Code, issue.Severity == account.Error, issue.Meter, issue.Detail, issue.Hint))
 	}
 	return found, err
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/provider"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
 )
 
 // StripeMeter is a meter of usage.meters, and the meter at Stripe that gets its windows.

@@ -7,14 +7,14 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/engine/verify/failover"
+	"github.com/weir-relay/weir/internal/billing/failover"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/provider"
+	"github.com/weir-relay/weir/internal/delivery/purge"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
-	"github.com/weir-relay/weir/internal/providers"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -62,7 +62,7 @@ END $$`)
 	openFrom := func(context.Context) map[string]int64 { return from }
 	waits := []problem.Source{
 		failover.Inspector{DB: tx, Billing: (&config.Config{}).Billing, OpenFrom: openFrom}.Sources()[0],
-		providers.Inspector{DB: tx, OpenFrom: openFrom}.Sources()[0],
+		accounts.Inspector{DB: tx, OpenFrom: openFrom}.Sources()[0],
 	}
 	found := problem.Find(ctx, waits...)
 	if read := pagesRead(t, tx) - before; err != nil || len(ages) != 2 || len(found) != 3 || read > 20 {

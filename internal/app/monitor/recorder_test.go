@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/machine"

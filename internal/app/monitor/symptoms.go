@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/relay"
 	"github.com/weir-relay/weir/replication"
 )
@@ -40,16 +40,16 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	for i, l := range s.Lanes {
 		blocked := slices.ContainsFunc(s.Troubles, func(t relay.Trouble) bool { return t.Blocks() && (t.Lane == "" || t.Lane == l.Name) })
 		if l.Stuck(s.at) && !blocked && !s.Home.Away {
-			add(10*time.Second, 0, deliver.Stalled, "See the relay's log, and restart the relay if the log names no cause.",
+			add(10*time.Second, 0, delivery.Stalled, "See the relay's log, and restart the relay if the log names no cause.",
 				"makes no progress in lane `%s`. Items wait.", l.Name).Lane = l.Name
 		}
 		if l.Activity.Stale > before.Lanes[i].Activity.Stale {
-			add(0, noticeFor, deliver.StaleOutcomes, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after four minutes.",
+			add(0, noticeFor, delivery.StaleOutcomes, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after four minutes.",
 				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name).Lane = l.Name
 		}
 	}
 	if s.usage != nil && s.usage.SlowedBy != "" {
-		add(time.Minute, 0, deliver.OldSnapshot, "Thresholds, and meters whose `every` is under a minute, are up to a minute late until that transaction ends. Bills aren't affected.",
+		add(time.Minute, 0, delivery.OldSnapshot, "Thresholds, and meters whose `every` is under a minute, are up to a minute late until that transaction ends. Bills aren't affected.",
 			"aggregates usage less often, because of the old snapshot of %s.", s.usage.SlowedBy)
 	}
 	if s.Stream == nil {
@@ -73,7 +73,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 		*p = p.As(severity)
 	}
 	if !s.streams() && s.Stream.Mode != replication.Standby && !fails(relay.StepStream) && !s.Home.Away {
-		add(5*time.Minute, 0, deliver.Polling, "Items are found by polling, which is slower. `weir doctor` says what is missing.",
+		add(5*time.Minute, 0, delivery.Polling, "Items are found by polling, which is slower. `weir doctor` says what is missing.",
 			"hasn't read the WAL for over five minutes, and no other relay reads it.")
 	}
 	if s.Stream.Mode == replication.Stopped && !fails(relay.StepStream) {
@@ -81,12 +81,12 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	}
 	if s.Stream.Mode == replication.Standby && s.Stream.LagSeconds > 0 {
 		// The server ends a lost connection after wal_sender_timeout, 20 s by default.
-		add(30*time.Second, 0, deliver.SlotHeld, "Items are found by polling. `weir doctor` names the process, and says how to end it.",
+		add(30*time.Second, 0, delivery.SlotHeld, "Items are found by polling. `weir doctor` names the process, and says how to end it.",
 			"waits for the slot, but no relay streams: another process of the server has the slot.")
 	}
 	// With nothing to count, a relay saves its position once in 16 MiB.
 	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {
-		add(10*time.Second, 0, deliver.SlotUnsaved, "Search the relay's log for `checkpoint`, and restart the relay if it names no cause.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
+		add(10*time.Second, 0, delivery.SlotUnsaved, "Search the relay's log for `checkpoint`, and restart the relay if it names no cause.", "hasn't saved its WAL position for over a minute, so the server keeps that WAL.")
 	}
 	return all
 }
@@ -135,7 +135,7 @@ func (m episodes) follow(now time.Time, found []symptom) (all, fresh []problem.C
 		case now.Sub(e.last) > e.fades:
 			delete(m, text)
 		case e.last.Sub(e.first) >= e.after:
-			if e.Is(deliver.StaleOutcomes) && e.last.Sub(e.first) > noticeFor { // it keeps happening
+			if e.Is(delivery.StaleOutcomes) && e.last.Sub(e.first) > noticeFor { // it keeps happening
 				e.Case = e.As(problem.Ticket)
 			}
 			if all = append(all, e.Case); !e.reported {

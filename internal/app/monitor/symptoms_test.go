@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 	"github.com/weir-relay/weir/relay"
@@ -77,7 +77,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 func TestLateOutcomesThatKeepComingAreATicket(t *testing.T) {
 	began := time.Unix(1e9, 0)
 	m := episodes{}
-	late := []symptom{{Case: deliver.StaleOutcomes.New("", "late"), fades: noticeFor}}
+	late := []symptom{{Case: delivery.StaleOutcomes.New("", "late"), fades: noticeFor}}
 	for i, want := range []problem.Severity{problem.Warning, problem.Warning, problem.Ticket} {
 		if got, _ := m.follow(began.Add(time.Duration(i)*3*time.Minute), late); len(got) != 1 || got[0].Severity != want {
 			t.Errorf("after %d minutes: got %+v, want a %s", 3*i, got, want)

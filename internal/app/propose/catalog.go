@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/collect/attach"
+	"github.com/weir-relay/weir/internal/billing/attach"
 )
 
 // catalog is the application's tables.

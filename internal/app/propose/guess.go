@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // New completes the answers.

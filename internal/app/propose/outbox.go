@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
 )
 
 // This file keeps weir init away from outbox tables, whose rows are messages to send and not usage to add up.

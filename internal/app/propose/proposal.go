@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 )
 
 // Answers are the flags of weir init. A proposal fills in those that are empty.

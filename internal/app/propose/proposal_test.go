@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 

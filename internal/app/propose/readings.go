@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/attach"
+	"github.com/weir-relay/weir/internal/billing/attach"
 )
 
 // This file recognises a table into which a job writes readings of a level, such as each volume's size every few hours.

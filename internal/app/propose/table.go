@@ -12,9 +12,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/collect/attach"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/attach"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // entryName returns the name of the table's entry in usage.tables. An entry that exists keeps its name.

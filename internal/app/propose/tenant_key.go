@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/collect/attach"
+	"github.com/weir-relay/weir/internal/billing/attach"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // This file finds the column that a row's tenant refers to, where no foreign key says so. It needn't be the primary key:

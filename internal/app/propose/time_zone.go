@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // aboutZone is the subject of the question for the zone.

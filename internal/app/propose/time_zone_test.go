@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
+	"github.com/weir-relay/weir/internal/billing/follow"
 )
 
 // The zone comes from evidence. Without any, it is a question.

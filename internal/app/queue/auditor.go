@@ -10,11 +10,11 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/core/job"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count/balance"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/billing/count/balance"
+	"github.com/weir-relay/weir/internal/delivery/audit"
+	"github.com/weir-relay/weir/internal/delivery/job"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // Auditor reads in the background what takes too long for a page. The auditors of all relays take turns.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/provider"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )

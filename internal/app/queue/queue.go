@@ -11,19 +11,19 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/monitor"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/core/purpose"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/store"
-	"github.com/weir-relay/weir/internal/engine/deliver"
-	"github.com/weir-relay/weir/internal/engine/retention"
-	"github.com/weir-relay/weir/internal/engine/verify/failover"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
-	"github.com/weir-relay/weir/internal/engine/verify/prospect"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/billing/failover"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/prospect"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
+	"github.com/weir-relay/weir/internal/delivery/retention"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -34,7 +34,7 @@ type DB interface {
 	store.DB
 }
 
-// Sources returns the engines' sources, for one inspection. slot is the relays'.
+// Sources returns the sources of delivery and billing, for one inspection. slot is the relays'.
 func Sources(db DB, c *config.Config, slot string) []problem.Source {
 	types := map[string]string{}
 	confirms := map[string]bool{}
@@ -47,12 +47,12 @@ func Sources(db DB, c *config.Config, slot string) []problem.Source {
 	openFrom := startsOfSearches(db, c.Purposes())
 	meters := c.Usage.Meters
 	return slices.Concat(
-		deliver.Sources(db),
+		delivery.Sources(db),
 		failover.Inspector{
 			DB: db, Lanes: c, Billing: c.Billing, OpenFrom: openFrom, Home: c.Home, Slot: slot, Streams: c.Replication.Enabled,
 			Reconciles: c.Reconcile.Enabled, Reconcile: c.Reconcile.Config, KeepUsage: c.Usage.Keep,
 		}.Sources(),
-		providers.Inspector{DB: db, Lanes: c.Purposes(), OpenFrom: openFrom}.Sources(),
+		accounts.Inspector{DB: db, Lanes: c.Purposes(), OpenFrom: openFrom}.Sources(),
 		count.Inspector{DB: db, Meters: meters, Lanes: types, Questions: c.MeterQuestions, Meant: c.Means}.Sources(),
 		payers.Inspector{DB: db, View: c.Usage.CustomersView(), Meters: meters}.Sources(),
 		prospect.Sources(db),

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/pass"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/pass"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )

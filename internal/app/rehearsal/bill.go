@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/core/ledger"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/report"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/base/fanout"
 )
 
 // Database is one database of a configuration.

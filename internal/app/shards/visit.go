@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/fanout"
+	"github.com/weir-relay/weir/internal/base/fanout"
 )
 
 // The limits of Visit.

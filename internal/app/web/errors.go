@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // Problem is an error that is the answer to a request, not a failure of the console.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 )
 
 // needs is how many things needed a person in the latest overview.

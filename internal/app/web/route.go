@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-relay/weir/internal/base/sorted"
-	"github.com/weir-relay/weir/internal/core/inspect"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 )
 
 // Route declares a page, a download, or the target of a form.

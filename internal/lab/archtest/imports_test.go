@@ -64,81 +64,81 @@ var bans = []ban{
 	},
 	{
 		packages: "./exporter/... ./internal/providers/...",
-		imports:  "./relay ./internal/engine/deliver/... ./replication/... ./checkpoint",
+		imports:  "./relay ./internal/delivery/... ./replication/... ./checkpoint",
 		why:      "an exporter gets items and returns outcomes, however the items were found",
 	},
 	{
-		packages: "./... !./relay !./internal/engine/deliver/...",
-		imports:  "./internal/engine/deliver/*/... !./internal/engine/deliver/host !./internal/engine/deliver/schedule",
+		packages: "./... !./relay !./internal/delivery/...",
+		imports:  "./internal/delivery/*/... !./internal/delivery/host !./internal/delivery/schedule",
 		why:      "these are the parts of a relay, and only a relay runs them",
 	},
 	{
-		packages: "./relay ./internal/engine/deliver/...",
-		imports:  "./internal/engine/... !./internal/engine/deliver/...",
+		packages: "./relay ./internal/delivery/...",
+		imports:  "./internal/engine/... !./internal/delivery/...",
 		why:      "an outbox row's short path works without counting and checking",
 	},
 	{
-		packages: "./... !./internal/engine/deliver/due !./internal/engine/deliver/schedule",
-		imports:  "./internal/engine/deliver/due/queue ./internal/engine/deliver/due/arrivals",
+		packages: "./... !./internal/delivery/due !./internal/delivery/schedule",
+		imports:  "./internal/delivery/due/queue ./internal/delivery/due/arrivals",
 		why:      "package due alone finds due items and holds their queue; schedule shares a constant with it",
 	},
 	{
-		packages: "./internal/engine/count/... !./internal/engine/count !./internal/engine/count/periods " +
-			"!./internal/engine/count/pass !./internal/engine/count/databases",
-		imports: "./internal/engine/count/... !./internal/engine/count/store",
+		packages: "./internal/billing/count/... !./internal/billing/count !./internal/billing/periods " +
+			"!./internal/billing/count/pass !./internal/billing/count/databases",
+		imports: "./internal/billing/count/... !./internal/billing/count/store",
 		why:     "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./internal/engine/count/pass",
-		imports:  "./internal/engine/count/cutover ./internal/engine/count/report",
+		packages: "./internal/billing/count/pass",
+		imports:  "./internal/billing/count/cutover ./internal/billing/count/report",
 		why:      "whoever follows a sum needn't read about cutovers or reports",
 	},
 	{
-		packages: "./internal/engine/verify/reconcile/internal/... !./internal/engine/verify/reconcile/internal/rounds",
-		imports:  "./internal/engine/verify/reconcile/... !./internal/engine/verify/reconcile/internal/compare",
+		packages: "./internal/billing/reconcile/internal/... !./internal/billing/reconcile/internal/rounds",
+		imports:  "./internal/billing/reconcile/... !./internal/billing/reconcile/internal/compare",
 		why:      "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./internal/engine/verify/reconcile/internal/rounds",
-		imports:  "./internal/engine/verify/reconcile/internal/customers ./internal/engine/verify/reconcile/internal/reporters",
+		packages: "./internal/billing/reconcile/internal/rounds",
+		imports:  "./internal/billing/reconcile/internal/customers ./internal/billing/reconcile/internal/reporters",
 		why:      "a round has the hours that it compares repaired, and package reconcile calls the other jobs",
 	},
 	{
-		packages: "./internal/engine/verify/invoice/feeds ./internal/engine/verify/invoice/verdict",
+		packages: "./internal/billing/invoice/feeds ./internal/billing/invoice/verdict",
 		imports: "./... github.com/jackc/... database/sql net/http " +
-			"!./internal/engine/verify/invoice/feeds !./internal/core/settle !./internal/core/ledger " +
-			"!./internal/core/freeusage !./internal/core/provider !./internal/base/payload !./machine",
+			"!./internal/billing/invoice/feeds !./internal/billing/settle !./internal/delivery/sums/ledger " +
+			"!./internal/delivery/sums/freeusage !./internal/delivery/provider !./internal/base/payload !./machine",
 		why: "a line and its verdict are plain values, so that tests can show the verdict any invented line",
 	},
 	{
-		packages: "./internal/engine/verify/invoice/internal/... !./internal/engine/verify/invoice/internal/debts",
-		imports: "./internal/engine/verify/invoice/internal/... " +
-			"!./internal/engine/verify/invoice/internal/events !./internal/engine/verify/invoice/internal/progress",
+		packages: "./internal/billing/invoice/internal/... !./internal/billing/invoice/internal/debts",
+		imports: "./internal/billing/invoice/internal/... " +
+			"!./internal/billing/invoice/internal/events !./internal/billing/invoice/internal/progress",
 		why: "each of these jobs can be read without the others",
 	},
 	{
-		packages: "./internal/engine/verify/invoice/store",
-		imports:  "./internal/engine/verify/invoice/internal/... !./internal/engine/verify/invoice/internal/events",
+		packages: "./internal/billing/invoice/store",
+		imports:  "./internal/billing/invoice/internal/... !./internal/billing/invoice/internal/events",
 		why:      "what is stored can be read without the jobs that have found it",
 	},
 	{
-		packages: "./internal/engine/verify/invoice/internal/compare",
-		imports:  "./internal/engine/verify/invoice/store",
+		packages: "./internal/billing/invoice/internal/compare",
+		imports:  "./internal/billing/invoice/store",
 		why:      "a comparison changes nothing",
 	},
 	{
 		packages: "./exporter/... ./internal/providers/...",
-		imports:  "./internal/engine/verify/invoice/... !./internal/engine/verify/invoice/feeds",
+		imports:  "./internal/billing/invoice/... !./internal/billing/invoice/feeds",
 		why:      "a provider says what it has invoiced, and needn't know what becomes of that",
 	},
 	{
-		packages: "./internal/core/sums/proof",
-		imports:  "./... !./internal/core/ledger",
+		packages: "./internal/delivery/sums/proof",
+		imports:  "./... !./internal/delivery/sums/ledger",
 		why:      "the rules of an hour see only plain values, so that tests can show them any invented hour",
 	},
 	{
-		packages: "./internal/core/settle ./internal/engine/deliver/schedule ./internal/engine/deliver/due/queue ./internal/engine/count/cadence " +
-			"./internal/core/sums/proof",
+		packages: "./internal/billing/settle ./internal/delivery/schedule ./internal/delivery/due/queue ./internal/billing/count/cadence " +
+			"./internal/delivery/sums/proof",
 		imports: "github.com/jackc/... database/sql net/http",
 		why:     "this package decides over plain values, so that its tests need no server",
 	},
@@ -225,9 +225,9 @@ func TestBansMatch(t *testing.T) {
 	}{
 		{module + "outbox", module + "relay", true},
 		{module + "outbox/gormoutbox", module + "outbox", false},
-		{module + "internal/engine/deliver/due/arrivals", module + "exporter/kafka", true},
-		{module + "internal/engine/deliver/due/arrivals", module + "exporter", false},
-		{module + "internal/providers/stripe/sandbox/metering", module + "internal/base/payload", true},
+		{module + "internal/delivery/due/arrivals", module + "exporter/kafka", true},
+		{module + "internal/delivery/due/arrivals", module + "exporter", false},
+		{module + "internal/trial/stripe/sandbox/metering", module + "internal/base/payload", true},
 		{module + "relay", "github.com/twmb/franz-go/pkg/kgo", true},
 		{module + "exporter/kafka", "github.com/twmb/franz-go/pkg/kgo", false},
 	} {

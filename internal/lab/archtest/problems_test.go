@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	_ "github.com/weir-relay/weir/internal/app/cli" // it imports every package that declares a kind
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // alsoSettings are the codes that name a setting too.

@@ -13,7 +13,7 @@ import (
 var knowProviders = []string{
 	"exporter",
 	"internal/app/lanes",
-	"internal/core/provider",
+	"internal/delivery/provider",
 	"internal/lab",
 	"internal/trial",
 	"internal/app/config/providers.go", // it stands below package lanes, and describes the types' settings

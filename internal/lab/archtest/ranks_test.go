@@ -16,13 +16,13 @@ var ranks = []struct{ name, packages string }{
 	{"machine", "./machine"},
 	{"exporter", "./exporter"},
 	{"core", "./internal/core/..."},
-	{"engine", "./internal/engine/... !./internal/engine/count/counttest ./replication/... ./checkpoint"},
+	{"engine", "./internal/engine/... !./internal/billing/count/counttest ./replication/... ./checkpoint"},
 	{"relay", "./relay ./tracing ./internal/providers/..."},
 	{"exporter/*", "./exporter/*/... !./exporter/exportertest"},
 	{"trial", "./internal/trial/..."},
 	{"app", "./internal/app/..."},
 	{"weir", "./ ./cmd/... ./weirtest ./exporter/exportertest ./examples/..."},
-	{"lab", "./internal/lab/... ./internal/engine/count/counttest ./deploy ./docs/..."},
+	{"lab", "./internal/lab/... ./internal/billing/count/counttest ./deploy ./docs/..."},
 }
 
 // rankOf returns -1 for a package that has no rank.

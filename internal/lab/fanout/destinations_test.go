@@ -23,7 +23,7 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/rabbit"
 	"github.com/weir-relay/weir/internal/lab/tool"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/trial/proxy"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	_ "github.com/weir-relay/weir" // the whole program, whose packages declare the kinds
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 //go:generate go test . -update

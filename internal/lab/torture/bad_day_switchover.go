@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
-	"github.com/weir-relay/weir/internal/rows/lostcommits"
 	"github.com/weir-relay/weir/internal/trial/postgres"
 	"github.com/weir-relay/weir/internal/trial/script"
 	"github.com/weir-relay/weir/machine"

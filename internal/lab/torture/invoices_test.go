@@ -93,16 +93,16 @@ var invoiceMutants = []mutant{
 	},
 	{
 		name:   "a correction of -1 adds to a count",
-		edits:  []edit{{"internal/engine/count/pass/sql/fold/group.sql", "WHEN r.value < 0 THEN -1", "WHEN r.value < 0 THEN 1"}},
+		edits:  []edit{{"internal/billing/count/pass/sql/fold/group.sql", "WHEN r.value < 0 THEN -1", "WHEN r.value < 0 THEN 1"}},
 		first:  8,
 		notice: []string{"count"},
 	},
 	{
 		name: "a window waits for its grace and every at the end of a period",
 		edits: []edit{
-			{"internal/engine/count/pass/sql/fold/windows.sql", " + grace, min(send_by),", " + grace,"},
-			{"internal/engine/count/pass/sql/fold/windows.sql", "ELSE min(send_by) END)", "END)"},
-			{"internal/engine/count/once.go", "<= now() + interval '2 minutes'", "IS NULL"},
+			{"internal/billing/count/pass/sql/fold/windows.sql", " + grace, min(send_by),", " + grace,"},
+			{"internal/billing/count/pass/sql/fold/windows.sql", "ELSE min(send_by) END)", "END)"},
+			{"internal/billing/count/once.go", "<= now() + interval '2 minutes'", "IS NULL"},
 		},
 		notice: []string{"max", "unique"},
 	},
@@ -124,12 +124,12 @@ var invoiceMutants = []mutant{
 	},
 	{
 		name:   "a late level never lowers a window",
-		edits:  []edit{{"internal/engine/count/pass/sql/accrue.sql", "FROM weighed WHERE total <> had", "FROM weighed WHERE total > had"}},
+		edits:  []edit{{"internal/billing/count/pass/sql/accrue.sql", "FROM weighed WHERE total <> had", "FROM weighed WHERE total > had"}},
 		notice: []string{"time_weighted"},
 	},
 	{
 		name:   "the limit for all overrides a tenant's own",
-		edits:  []edit{{"internal/engine/count/pass/sql/cross.sql", "ORDER BY exporter, tenant_key DESC", "ORDER BY exporter, tenant_key"}},
+		edits:  []edit{{"internal/billing/count/pass/sql/cross.sql", "ORDER BY exporter, tenant_key DESC", "ORDER BY exporter, tenant_key"}},
 		notice: []string{"wrong threshold"},
 	},
 }

@@ -29,11 +29,11 @@ type edit struct{ file, old, new string }
 
 // A relay finds an item whose wake is lost in other ways, so a mutant that loses wakes must lack those too.
 var (
-	noLookout      = edit{"internal/engine/deliver/due/lookout.go", "return time.Until(o.step(ctx))", "return time.Hour"}
-	noOverdueSweep = edit{"internal/engine/deliver/due/overdue.go", "if !sweeping && (", "if false && !sweeping && ("}
-	noPeersSweep   = edit{"internal/engine/deliver/presence/report.go", "p.alteredAfter(swept) {", "false && p.alteredAfter(swept) {"}
-	noStreamSweep  = edit{"internal/engine/deliver/due/stream.go", "	ls.Sweep(StreamStarts)\n", ""}
-	noRepeatedPass = edit{"internal/engine/deliver/due/queue/sweep.go", "s.complete = xmin >= s.xidBarrier", "s.complete = true"}
+	noLookout      = edit{"internal/delivery/due/lookout.go", "return time.Until(o.step(ctx))", "return time.Hour"}
+	noOverdueSweep = edit{"internal/delivery/due/overdue.go", "if !sweeping && (", "if false && !sweeping && ("}
+	noPeersSweep   = edit{"internal/delivery/presence/report.go", "p.alteredAfter(swept) {", "false && p.alteredAfter(swept) {"}
+	noStreamSweep  = edit{"internal/delivery/due/stream.go", "	ls.Sweep(StreamStarts)\n", ""}
+	noRepeatedPass = edit{"internal/delivery/due/queue/sweep.go", "s.complete = xmin >= s.xidBarrier", "s.complete = true"}
 )
 
 var mutants = []mutant{
@@ -71,7 +71,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a lost wake, which only the slow sweep would find",
-		edits: []edit{noLookout, noOverdueSweep, noPeersSweep, noRepeatedPass, {"internal/engine/deliver/due/stream.go", "	l.wakeNew(Wake{ID: c.ID, Commit: t.commit, Inserted: true})\n",
+		edits: []edit{noLookout, noOverdueSweep, noPeersSweep, noRepeatedPass, {"internal/delivery/due/stream.go", "	l.wakeNew(Wake{ID: c.ID, Commit: t.commit, Inserted: true})\n",
 			"	if c.ID%16 != 0 {\n		l.wakeNew(Wake{ID: c.ID, Commit: t.commit, Inserted: true})\n	}\n"}},
 		strikes: []string{"none"},
 		relays:  1,
@@ -80,7 +80,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a wake dropped because its row is not visible yet",
-		edits: []edit{noLookout, noOverdueSweep, {"internal/engine/deliver/due/queue/missed.go", "	for _, w := range wakes {\n		q.requeue(w, now)\n	}\n",
+		edits: []edit{noLookout, noOverdueSweep, {"internal/delivery/due/queue/missed.go", "	for _, w := range wakes {\n		q.requeue(w, now)\n	}\n",
 			""}},
 		strikes: []string{"late-visibility"},
 		relays:  1,
@@ -100,7 +100,7 @@ var mutants = []mutant{
 	},
 	{
 		name:    "no sweep when the stream starts again",
-		edits:   []edit{noLookout, noOverdueSweep, noStreamSweep, {"internal/engine/deliver/due/lanes.go", "	ls.Sweep(RelayStarts)\n", ""}},
+		edits:   []edit{noLookout, noOverdueSweep, noStreamSweep, {"internal/delivery/due/lanes.go", "	ls.Sweep(RelayStarts)\n", ""}},
 		strikes: []string{"drop-slot", "lose-slot", "kill", "kill-after-claim"},
 		relays:  1,
 		seeds:   12,

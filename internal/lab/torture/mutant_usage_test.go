@@ -10,10 +10,10 @@ var usageMutants = []mutant{
 	{
 		name: "a cut without its fence", // REPEATABLE READ alone would hold it
 		edits: []edit{
-			{"internal/engine/count/pass/cut.go", "IsoLevel: pgx.RepeatableRead", "IsoLevel: pgx.ReadCommitted"},
-			{"internal/engine/count/pass/cursor.go", "locked.RowsAffected() == 0", "locked.RowsAffected() < 0"},
-			{"internal/engine/count/pass/cursor.go", "\n   FOR UPDATE OF c SKIP LOCKED`", "`"},
-			{"internal/engine/count/pass/cursor.go", "   AND cut = $2`", "   AND $2::bigint >= 0`"},
+			{"internal/billing/count/pass/cut.go", "IsoLevel: pgx.RepeatableRead", "IsoLevel: pgx.ReadCommitted"},
+			{"internal/billing/count/pass/cursor.go", "locked.RowsAffected() == 0", "locked.RowsAffected() < 0"},
+			{"internal/billing/count/pass/cursor.go", "\n   FOR UPDATE OF c SKIP LOCKED`", "`"},
+			{"internal/billing/count/pass/cursor.go", "   AND cut = $2`", "   AND $2::bigint >= 0`"},
 		},
 		strikes: []string{"none"},
 		relays:  3,
@@ -23,8 +23,8 @@ var usageMutants = []mutant{
 	{
 		name: "a cut from the oldest transaction that ran, instead of the list of those",
 		edits: []edit{
-			{"internal/engine/count/pass/fold.go", "from.Xmax, to.Xmax)", "from.Xmin, to.Xmax)"},
-			{"internal/engine/count/pass/fold.go", "among(from.Running)", "among(nil)"},
+			{"internal/billing/count/pass/fold.go", "from.Xmax, to.Xmax)", "from.Xmin, to.Xmax)"},
+			{"internal/billing/count/pass/fold.go", "among(from.Running)", "among(nil)"},
 		},
 		strikes: []string{"none"},
 		relays:  1,
@@ -34,8 +34,8 @@ var usageMutants = []mutant{
 	{
 		name: "a cut by the ids of subtransactions",
 		edits: []edit{
-			{"internal/engine/count/pass/fold.go", "xact >= '%d' AND xact < '%d'", "xmin::text::xid8 >= '%d' AND xmin::text::xid8 < '%d'"},
-			{"internal/engine/count/pass/fold.go", "xact = ANY (", "xmin::text::xid8 = ANY ("},
+			{"internal/billing/count/pass/fold.go", "xact >= '%d' AND xact < '%d'", "xmin::text::xid8 >= '%d' AND xmin::text::xid8 < '%d'"},
+			{"internal/billing/count/pass/fold.go", "xact = ANY (", "xmin::text::xid8 = ANY ("},
 		},
 		strikes: []string{"none"},
 		relays:  1,
@@ -44,7 +44,7 @@ var usageMutants = []mutant{
 	},
 	{
 		name:    "an id as cursor",
-		edits:   []edit{{"internal/engine/count/pass/fold.go", "xact = ANY (", "false AND xact = ANY ("}},
+		edits:   []edit{{"internal/billing/count/pass/fold.go", "xact = ANY (", "false AND xact = ANY ("}},
 		strikes: []string{"none"},
 		relays:  1,
 		seeds:   4,

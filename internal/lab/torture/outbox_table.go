@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/engine/collect/outboxtable"
+	"github.com/weir-relay/weir/internal/delivery/outboxtable"
 )
 
 // This file has the plain outbox table of make torture. Producers insert some of their items there, and relays move them

@@ -35,7 +35,7 @@ var shardMutants = []mutant{
 	},
 	{
 		name:   "a move forgets the unique keys",
-		edits:  []edit{{"internal/engine/count/databases/carry.go", `if w.Aggregate != "unique" {`, "if true {"}},
+		edits:  []edit{{"internal/billing/count/databases/carry.go", `if w.Aggregate != "unique" {`, "if true {"}},
 		notice: []string{"wrong bill: unique of "},
 	},
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
-	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
 

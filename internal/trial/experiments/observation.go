@@ -7,8 +7,8 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/evidence"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/evidence"
 	"github.com/weir-relay/weir/machine"
 )
 

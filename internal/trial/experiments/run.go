@@ -13,8 +13,8 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/providers/stripe/account"
-	"github.com/weir-relay/weir/internal/providers/stripe/connection"
+	"github.com/weir-relay/weir/internal/delivery/stripe/account"
+	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
 )
 
 // DefaultWait is enough for a Stripe that takes three minutes to count an event. It usually takes about one.

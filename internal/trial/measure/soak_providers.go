@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/wait"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
 	"github.com/weir-relay/weir/internal/trial/localhttp"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // usageProvider is the sandbox to which a soak sends raw usage.

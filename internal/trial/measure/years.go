@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/audit"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/audit"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // timers are the relay's timers of one interval. Those of the first fire at every start, so each other run counts

@@ -3,8 +3,8 @@ package bills
 import (
 	"slices"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // explainCommand returns weir explain, which prints the customer's page of the console.

@@ -14,11 +14,11 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/scope"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // invoicesCommand returns weir invoices, which compares finalized invoices with the items.

@@ -14,12 +14,12 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/feeds"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/scope"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/invoice/scope"
+	"github.com/weir-relay/weir/internal/billing/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 const periodBound = "2006-01-02T15:04Z"

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/invoice/store"
 )
 
 func invoicesSettledCommand() *kit.Command {

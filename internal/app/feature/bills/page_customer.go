@@ -18,9 +18,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
 	"github.com/weir-relay/weir/internal/base/sanitize"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
-	"github.com/weir-relay/weir/internal/engine/verify/payers"
+	"github.com/weir-relay/weir/internal/billing/payers"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // customerPage answers why a customer is billed what it is billed.

@@ -6,9 +6,9 @@ import (
 	"net/url"
 
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/store"
-	"github.com/weir-relay/weir/internal/engine/verify/invoice/verdict"
+	"github.com/weir-relay/weir/internal/billing/invoice"
+	"github.com/weir-relay/weir/internal/billing/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 )
 
 // invoicesPage answers which lines of finalized invoices differ from weir's numbers, and why. It asks the provider nothing.

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/feature/items"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 )
 
 // decide shows what a person's decision about a differing hour would do.

@@ -14,13 +14,13 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/core/purge"
-	"github.com/weir-relay/weir/internal/core/purpose"
-	"github.com/weir-relay/weir/internal/providers/stripe/reports"
-	"github.com/weir-relay/weir/internal/rows/stuckrows"
+	"github.com/weir-relay/weir/internal/billing/fromstripe/reports"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
+	"github.com/weir-relay/weir/internal/delivery/provider"
+	"github.com/weir-relay/weir/internal/delivery/purge"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
+	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
 // gcCommand returns weir gc, which removes items that finished long ago.

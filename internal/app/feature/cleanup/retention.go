@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/retention"
+	"github.com/weir-relay/weir/internal/delivery/retention"
 )
 
 // retentionCommand returns weir retention, which previews what relays remove by themselves.

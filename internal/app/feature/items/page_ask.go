@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 )
 
 // askForPreview handles POST /previews. The field "of" holds the act and what it is for, as a query: a button has only one

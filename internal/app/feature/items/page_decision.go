@@ -13,9 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -160,7 +160,7 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 		p.Args[p.Answer.Asks] = strings.TrimSpace(r.PostForm.Get("value"))
 	}
 	p.Command = c.features.Answering(p.Answer, p.Args)
-	if p.Answer == deliver.ChangeCustomer {
+	if p.Answer == delivery.ChangeCustomer {
 		p.Command = changeCustomerCommand()
 	}
 	if p.Command == nil {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/report"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 )
 
 // findPage answers which of several databases have a customer, a tenant or an item.

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/strict"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
+	"github.com/weir-relay/weir/internal/delivery/action"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/onpurpose"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
 

@@ -6,9 +6,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/provider"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk"
+	"github.com/weir-relay/weir/internal/billing/bulk"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/outbox"
 )
 

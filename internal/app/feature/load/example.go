@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/core/inspect"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk"
+	"github.com/weir-relay/weir/internal/billing/bulk"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/internal/trial/sample"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/outbox"

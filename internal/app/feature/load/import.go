@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk"
+	"github.com/weir-relay/weir/internal/billing/bulk"
 	raw "github.com/weir-relay/weir/usage"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/collect/bulk"
+	"github.com/weir-relay/weir/internal/billing/bulk"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // complaints reports the lines of a file that a command doesn't load.

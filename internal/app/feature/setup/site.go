@@ -17,9 +17,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/app/propose"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/count"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/follow"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // site is what there is before weir init.

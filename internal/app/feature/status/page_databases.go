@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/crash"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/unbilled"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // databasesPage answers which of several databases needs a person.

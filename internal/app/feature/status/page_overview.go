@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/app/web/charts"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
 )
@@ -57,7 +57,7 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 
 // LargestGroup returns the group of the queue that a problem is about, or nil.
 func (p *overviewPage) LargestGroup(n problem.Case) *admin.Group {
-	if !n.Is(deliver.Queued) || p.Queue == nil || len(p.Queue.Groups) == 0 {
+	if !n.Is(delivery.Queued) || p.Queue == nil || len(p.Queue.Groups) == 0 {
 		return nil
 	}
 	return &p.Queue.Groups[0]

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/core/problem"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // summary is what the first page knows of one of several databases. It has neither Overview nor Err before the first answer.

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/subscription"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 )
 
 func subscriptionsCommand() *kit.Command {

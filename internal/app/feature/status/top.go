@@ -16,9 +16,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/problem"
-	"github.com/weir-relay/weir/internal/engine/deliver"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 )
 
 // topCommand returns weir top, the console's overview for a terminal.
@@ -212,7 +212,7 @@ func DeadlineOf(n problem.Case, now time.Time) string {
 	switch left := n.By.Sub(now); {
 	case left <= 0:
 		return "The invoice closed " + units.Age(-left) + " ago."
-	case n.Item != 0 || n.Is(deliver.Queued, deliver.AlsoQueued, deliver.Unserved, deliver.CantSend): // it counts from their insertion
+	case n.Item != 0 || n.Is(delivery.Queued, delivery.AlsoQueued, delivery.Unserved, delivery.CantSend): // it counts from their insertion
 		return "Act within " + units.Age(left) + ", before the invoice closes. Usage of an earlier billing period may be late already."
 	default:
 		return "Act within " + units.Age(left) + ", before the invoice closes."

@@ -9,9 +9,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count/cutover"
-	"github.com/weir-relay/weir/internal/engine/verify/reconcile"
+	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 func compareCommand() *kit.Command {

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count/cutover"
+	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 // request says who bills usage from a time on. Without At it changes no schedule, but gives all databases the newest.

@@ -20,8 +20,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/strict"
-	"github.com/weir-relay/weir/internal/core/action"
-	metronome "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	metronome "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // sandboxCommand returns weir sandbox, which runs a Stripe and a Metronome for tests.

@@ -9,9 +9,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/engine/collect/follow"
-	"github.com/weir-relay/weir/internal/engine/count/report"
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/billing/follow"
 )
 
 func auditCommand() *kit.Command {

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/engine/count/databases"
+	"github.com/weir-relay/weir/internal/billing/count/databases"
+	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
 func moveCommand() *kit.Command {

@@ -3,7 +3,7 @@ package usage
 import (
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/engine/count/balance"
+	"github.com/weir-relay/weir/internal/billing/count/balance"
 )
 
 // sheet is a meter's line A = B = C = D.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/app/kit"
-	"github.com/weir-relay/weir/internal/engine/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/report"
 )
 
 func seriesCommand() *kit.Command {

@@ -8,12 +8,12 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/units"
-	"github.com/weir-relay/weir/internal/core/action"
-	"github.com/weir-relay/weir/internal/core/home"
-	"github.com/weir-relay/weir/internal/engine/count"
-	"github.com/weir-relay/weir/internal/engine/count/cutover"
-	"github.com/weir-relay/weir/internal/engine/count/report"
-	"github.com/weir-relay/weir/internal/engine/count/store"
+	"github.com/weir-relay/weir/internal/billing/count"
+	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/billing/count/report"
+	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/home"
 )
 
 func statusCommand() *kit.Command {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
-	metronomes "github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	metronomes "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // meter is a meter of weir and of the provider. Both name it after its aggregate.

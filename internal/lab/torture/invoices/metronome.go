@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/metronome/sandbox"
+	"github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
 // metronome is Metronome's sandbox. It draws what divides an invoice's line items, none of which may change a line: tiers, groups,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // recovery is the plan of a seed's second part: one month of one sum at Stripe, with one bad hour.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/lab/torture/stage"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // draw returns the plan of a seed.

@@ -1,6 +1,6 @@
 -- Gives each outbox table its four functions, and drops those of former ones. The settings stand in them as static SQL, so
 -- that Postgres keeps their plans but knows of no dependency on a column. Only moves call them.
--- internal/engine/collect/subscription/testdata/generated.sql shows those of one table.
+-- internal/delivery/subscription/testdata/generated.sql shows those of one table.
 CREATE OR REPLACE FUNCTION weir.create_move_functions()
  RETURNS void
  LANGUAGE plpgsql

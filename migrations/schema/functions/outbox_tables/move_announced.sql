@@ -5,7 +5,7 @@
 -- running has the transactions that were running before it read the page: their rows may be announced, but not visible.
 -- fingerprint is that of the latest search, and blocked says that the move has changed it by holding a line.
 --
--- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
+-- internal/delivery/subscription/README.md describes the ways to move, and the arguments and results that they share.
 CREATE OR REPLACE FUNCTION weir.move_announced(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, keys text[], unannounced bigint[], fingerprint text, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT blocked boolean, OUT running bigint[])
  RETURNS record
  LANGUAGE plpgsql

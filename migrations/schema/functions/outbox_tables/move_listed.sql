@@ -3,7 +3,7 @@
 -- weir.look_up_page does. fingerprint is that of the list, and blocked says that the move has changed it by
 -- holding a line.
 --
--- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
+-- internal/delivery/subscription/README.md describes the ways to move, and the arguments and results that they share.
 CREATE OR REPLACE FUNCTION weir.move_listed(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, keys text[], fingerprint text, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT blocked boolean)
  RETURNS record
  LANGUAGE plpgsql

@@ -6,7 +6,7 @@
 -- With bloated, it also returns what the look-ups need: the transactions that were running before it read the page, and
 -- the table's fingerprint. There is no fingerprint if the move may have changed the held lines.
 --
--- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
+-- internal/delivery/subscription/README.md describes the ways to move, and the arguments and results that they share.
 CREATE OR REPLACE FUNCTION weir.move_searched(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, INOUT uncounted_items bigint, INOUT uncounted_skipped bigint, bloated boolean, new_keys text[], OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT unsent jsonb, OUT holding boolean, OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT key_columns text[], OUT running bigint[], OUT fingerprint text)
  RETURNS record
  LANGUAGE plpgsql

@@ -1,7 +1,7 @@
 -- The usual move: takes the next pending rows of an outbox table in one statement, weir.usual_of_NAME. If anything is
 -- unusual, it changes nothing, its outcome is declined, and cause says why. error_code is the SQLSTATE of the cause error.
 --
--- internal/engine/collect/subscription/README.md describes the ways to move, and the arguments and results that they share.
+-- internal/delivery/subscription/README.md describes the ways to move, and the arguments and results that they share.
 CREATE OR REPLACE FUNCTION weir.move_usual(subscription text, page_size integer, history text, emptied_ago interval, INOUT place tid, OUT outcome text, OUT reached integer, OUT ids bigint[], OUT lanes text[], OUT relation oid, OUT timed boolean, OUT quiet boolean, OUT wasted_pages bigint, OUT cause text, OUT error_code text)
  RETURNS record
  LANGUAGE plpgsql

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // ListChanges serves GET /v1/events, newest first. It tells of subscriptions, invoices, credit notes, deletions

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // CreateCreditNote serves POST /v1/credit_notes, for plain amounts. Unlike Stripe, it doesn't insist on being told how

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 func deleted(kind, id string) object { return object{"id": id, "object": kind, "deleted": true} }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // parseForm decodes application/x-www-form-urlencoded. It keeps the order and repeated keys.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // Invoice returns the endpoint that gives the invoice in the path a status, or that only shows it if status is "".

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 func readProration(f *fields) string {

@@ -4,7 +4,7 @@ import (
 	"crypto/rand"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 type meterObject struct {

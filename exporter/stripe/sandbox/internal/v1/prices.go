@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
 )
 
 // CreateProduct serves POST /v1/products. A product only exists so that prices can name it.

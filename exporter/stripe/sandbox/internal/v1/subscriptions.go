@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // readChange reads what creating and updating a subscription have in common.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox/internal/wire"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // coreEvent is an error report as the endpoints under /v2/core/events return it. A webhook gets it without Data.

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/invoicing"
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/invoicing"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Call is a request to an endpoint.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-relay/weir/internal/providers/stripe/sandbox/metering"
+	"github.com/weir-relay/weir/internal/trial/stripe/sandbox/metering"
 )
 
 // Response is the sandbox's response to a call, before faults delay, replace or truncate it.

@@ -1,0 +1,101 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/lostcommits"
+	"github.com/weir-relay/weir/internal/delivery/problem"
+	"github.com/weir-relay/weir/internal/delivery/purpose"
+)
+
+// lostTime is a time of which this database may lack commits.
+type lostTime struct {
+	From, To time.Time
+	Cause    home.Kind // "" unless it is the latest, since the database records only that one's
+}
+
+const lostTimesSQL = `
+SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) AND (upper(g) <= h.forked_after) IS NOT TRUE THEN h.adopted_as END, '')
+  FROM weir.home h, unnest(h.gaps) g
+ WHERE NOT lower_inf(g)
+   AND upper(g) > now() - $1::float8 * interval '1 second'
+ ORDER BY g DESC
+ LIMIT 5`
+
+// lostTimes gives one warning for each recent failover or restore, and a note for a switchover that has lost nothing.
+func (in Inspector) lostTimes(ctx context.Context, cases *problem.Found, lanes purpose.Lanes) error {
+	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
+	namesSlot := in.Streams
+	for _, lost := range recent {
+		text := lost.condition() + ", items may have been sent that this database doesn't know"
+		fix := lost.advice(lanes)
+		if namesSlot && lost.mayBeFailover() { // relays see only the primary, so they can neither find that slot nor drop it
+			text += ". The " + in.formerSlot()
+			fix = in.dropFormerSlot() + " " + fix
+			namesSlot = false
+		}
+		found := cases.Add(LostCommits, fix, "%s", text)
+		found.Since = &lost.To
+		if lost.Cause == home.Upgrade || lost.Cause == home.Rewound { // as a rule, these lose nothing
+			found.Set(problem.Note)
+		}
+	}
+	if err != nil || !namesSlot {
+		return err
+	}
+	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, lostcommits.LostTimeNotice.Seconds())
+	if switched != nil {
+		cases.Add(delivery.FormerPrimary, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
+			inUTC(*switched), in.formerSlot()).Since = switched
+	}
+	return err
+}
+
+const switchedSQL = `
+SELECT max(since) FROM weir.home WHERE adopted_as = '` + string(home.Failover) + `' AND since > now() - $1::float8 * interval '1 second'`
+
+func (in Inspector) formerSlot() string {
+	return "former primary may still have the slot `" + in.Slot + "`, and keep all WAL for it"
+}
+
+func (in Inspector) dropFormerSlot() string {
+	return "Run this on the former primary: `SELECT pg_drop_replication_slot('" + in.Slot + "');`"
+}
+
+func (l lostTime) mayBeFailover() bool { return l.Cause == home.Failover || l.Cause == "" }
+
+// condition returns the first half of the warning.
+func (l lostTime) condition() string {
+	if l.Cause == home.Failover {
+		return fmt.Sprintf("a standby became the primary between %s and %s. If commits were lost then", inUTC(l.From), inUTC(l.To))
+	}
+	return fmt.Sprintf("if commits were lost between %s and %s", inUTC(l.From), inUTC(l.To))
+}
+
+// advice says what to check, and when the warning ends.
+func (l lostTime) advice(lanes purpose.Lanes) string {
+	var sentences []string
+	if l.mayBeFailover() {
+		sentences = append(sentences, "No commit is lost in a planned switchover, or if the standby was synchronous; not all relays could confirm that.")
+	}
+	sentences = append(sentences,
+		"If commits were lost, compare what the destination received in that time with `weir list`, "+
+			"and check that the destination has the content of each item in `weir list --in-doubt --since "+inUTC(l.From)+"` (docs/operate/failover.md).")
+	for _, lane := range lanes {
+		if lane.Bills() {
+			sentences = append(sentences, "Relays compare the provider's sums for the hours around then, "+
+				"but they miss late usage of older hours, and customers without other usage.")
+			break
+		}
+	}
+	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(lostcommits.LostTimeNotice))+".")
+	return strings.Join(sentences, " ")
+}
+
+func inUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -1,0 +1,196 @@
+package follow
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/billing/count"
+)
+
+// CustomersView has the rows of usage.customers_query.
+const CustomersView = "weir.who_pays"
+
+// Settings are what a database is to agree with.
+type Settings struct {
+	Tables    map[string]Table // nil leaves the tables as they are
+	Customers string           // the query; "" leaves it as it is
+	Meters    map[string]count.Meter
+}
+
+// Table says what the rows of an application's table bill.
+type Table struct {
+	// The table, with its schema. Empty: the one in public that has this entry's name.
+	Table string `yaml:"table"`
+	// What the rows are. events (the default): a change is billed at the row's time. counters: it is billed when it
+	// happens, and a fall to almost 0 waits for your decision. restarting_counters: after a fall, they count from 0.
+	// lifetime_counters: they are never reset, so every fall is a refund.
+	Rows string `yaml:"rows" oneof:"events counters restarting_counters lifetime_counters"`
+	// SQL of the date that a counter's row is for. While it stays the same, every fall is a refund, and a change after
+	// that day is dated inside it. A row that gets a later day counts from 0.
+	Day string `yaml:"day" form:"sql"`
+	// SQL of the time at which the period of a counter's row begins. With period_end, it works like day.
+	PeriodStart string `yaml:"period_start" form:"sql"`
+	// SQL of the first moment after that period, as in month + interval '1 month'.
+	PeriodEnd string `yaml:"period_end" form:"sql"`
+	// SQL of a row's tenant. In all SQL here, other tables, functions and types need their schema.
+	Tenant string `yaml:"tenant" form:"sql"`
+	// SQL of an event's time, which must not move.
+	At string `yaml:"at" form:"sql"`
+	// SQL of a row's end, which is NULL while it runs. The meters must be time_weighted.
+	Until string `yaml:"until" form:"sql"`
+	// Zone of the times that have none, such as UTC or America/Los_Angeles. A new table with a date or a timestamp
+	// without a zone needs it. Empty: the zone that the table is followed with.
+	TimeZone string `yaml:"time_zone"`
+	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
+	Where string `yaml:"where" form:"sql"`
+	// What a new row means if a billed row of its tenant and time was deleted. adds: it is further usage. replaces: only
+	// what the rows of that time now exceed their bill by is. Empty: that usage waits, and weir asks.
+	Reinserted string `yaml:"reinserted" oneof:"adds replaces"`
+	// SQL of a row's dimensions, as in jsonb_build_object('model', model).
+	Dimensions string           `yaml:"dimensions" form:"sql"`
+	Meters     map[string]Meter `yaml:"meters"`
+}
+
+// Meter says what a row gives to one of usage.meters.
+type Meter struct {
+	// SQL of the quantity; NULL is no usage, and 0 in a plain sum of columns.
+	// Empty: the column with the meter's name, or 1 for count and unique.
+	Value string `yaml:"value" form:"sql"`
+	// SQL of what a unique meter counts, or of the thing whose level a time_weighted event gives.
+	Key string `yaml:"key" form:"sql"`
+	// Time from which existing events are billed too. Empty: only rows that are inserted from now on.
+	Since time.Time `yaml:"since"`
+}
+
+// Relation returns the SQL of the table whose entry has a name.
+func (t Table) Relation(name string) string { return cmp.Or(t.Table, "public."+name) }
+
+func (t Table) counters() bool { return t.Rows != "" && t.Rows != "events" }
+
+var (
+	word      = regexp.MustCompile(`^[a-z][a-z0-9_]{0,49}$`)
+	qualified = regexp.MustCompile(`^([\pL\d_$]+|("[^"]*")+)\.([\pL\d_$]+|("[^"]*")+)$`)
+	moving    = regexp.MustCompile(`(?i)^"?(updated|modified)_?(at|on)?"?$`)
+	addition  = regexp.MustCompile(`^\s*(\w+|"\w+")(\s*\+\s*(\w+|"\w+"))+\s*$`)
+	place     = regexp.MustCompile(`^(UTC|\w+/.+)?$`)
+)
+
+// NeedsCounters reports whether an entry dates its sums by their latest change, which is what counters are for.
+func (s Settings) NeedsCounters(name string) bool {
+	t := s.Tables[name]
+	for meter, m := range t.Meters {
+		if s.Meters[meter].Aggregate != "sum" || !m.Since.IsZero() {
+			return false
+		}
+	}
+	return t.Where+t.Until == "" && moving.MatchString(t.At)
+}
+
+// Validate checks all but the SQL, which only a database can.
+func (s Settings) Validate() error {
+	var wrong setting.Problems
+	fed := map[[3]string]bool{}
+	for name, t := range sorted.Map(s.Tables) {
+		at := setting.Path("tables." + name)
+		wrong.Check(word.MatchString(name), at, "use a name of up to 50 small letters, digits and _, and set table")
+		wrong.Check(t.Table == "" || qualified.MatchString(t.Table), at+".table", "write it as in public.requests")
+		wrong.Check(t.Tenant != "", at+".tenant", "is missing: name the column that says whose row it is")
+		wrong.Check((t.At == "") == t.counters(), at+".at", "events need a time, and counters have none")
+		wrong.Check(!s.NeedsCounters(name), at+".at", "moves with each change: name a time that stays, or set rows to counters")
+		wrong.Check(t.Day+t.PeriodStart == "" || t.Rows == "counters", at+".rows", "set it to counters, which day and period_start are for")
+		wrong.Check(t.Day == "" || t.PeriodStart == "", at+".day", "says the same as period_start: keep one of them")
+		wrong.Check((t.PeriodStart == "") == (t.PeriodEnd == ""), at+".period_end", "a period needs both period_start and period_end")
+		wrong.Check(t.Reinserted == "" || t.Until == "" && t.At+t.Day+t.PeriodStart != "", at+".reinserted",
+			"is only for events, and for counters with day or period_start: remove it")
+		wrong.Check(place.MatchString(t.TimeZone), at+".time_zone", "write UTC, or a place such as Europe/Paris")
+		wrong.Check(len(t.Meters) > 0, at+".meters", "is missing: name a meter, or remove the table")
+		for meter, m := range sorted.Map(t.Meters) {
+			at := at + setting.Path(".meters."+meter)
+			aggregate := s.Meters[meter].Aggregate
+			keyed := aggregate == "unique" || aggregate == "time_weighted" && t.Until == ""
+			feed := [3]string{t.Relation(name), t.Where, meter}
+			wrong.Check(!fed[feed], at, "another entry bills it from the same rows: keep one of them")
+			fed[feed] = true
+			wrong.Check(aggregate != "", at, "is none of usage.meters: add it there")
+			wrong.Check(aggregate != "unique" || m.Key != "", at+".key", "is missing: name what the meter counts")
+			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique, and for time_weighted without until")
+			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "until needs the aggregate time_weighted")
+			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
+				"a row with until runs until its end: remove the meter's expire_after")
+			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,
+				"counters need the aggregate sum, and have no since")
+		}
+	}
+	return wrong.Err()
+}
+
+// mapping is one meter of one table, as weir.followed_meters keeps it.
+type mapping struct {
+	Table      string    `json:"table"`
+	Kind       string    `json:"kind"`
+	Tenant     string    `json:"tenant"`
+	Where      string    `json:"where"`
+	Value      string    `json:"value"`
+	At         string    `json:"at"`
+	Until      string    `json:"until"`
+	Zone       string    `json:"zone,omitempty"` // "": weir.with_zone decides
+	Dimensions string    `json:"dimensions"`
+	Key        string    `json:"key,omitempty"` // "": the row's primary key
+	Since      time.Time `json:"since,omitzero"`
+	Reinserted string    `json:"reinserted,omitempty"`
+
+	PeriodStart string `json:"period_start,omitempty"`
+	PeriodEnd   string `json:"period_end,omitempty"`
+}
+
+func (s Settings) mapping(name, meter string) mapping {
+	t := s.Tables[name]
+	given := t.Meters[meter]
+	m := mapping{
+		Table:      t.Relation(name),
+		Kind:       s.Meters[meter].Aggregate,
+		Tenant:     t.Tenant,
+		Where:      cmp.Or(t.Where, "true"),
+		Value:      cmp.Or(given.Value, pgx.Identifier{meter}.Sanitize()),
+		At:         cmp.Or(t.At, "now()"),
+		Until:      "NULL",
+		Zone:       t.TimeZone,
+		Dimensions: cmp.Or(t.Dimensions, "'{}'"),
+		Since:      given.Since.UTC(),
+		Reinserted: t.Reinserted,
+	}
+	if m.Kind == "sum" && addition.MatchString(m.Value) { // one NULL would hide the other columns' usage
+		m.Value = "coalesce(" + strings.ReplaceAll(m.Value, "+", ", 0) + coalesce(") + ", 0)"
+	}
+	switch {
+	case t.Day != "":
+		m.Kind = "period_counters"
+		m.PeriodStart = "(" + t.Day + "\n)::date"
+		m.PeriodEnd = m.PeriodStart + " + 1"
+	case t.PeriodStart != "":
+		m.Kind = "period_counters"
+		m.PeriodStart = t.PeriodStart
+		m.PeriodEnd = t.PeriodEnd
+	case t.counters():
+		m.Kind = t.Rows
+	case t.Until != "":
+		m.Kind = "span"
+		m.Until = "coalesce((" + t.Until + "\n)::timestamptz, 'infinity')"
+		m.Where = "(" + m.Where + "\n) AND (" + t.At + "\n) IS NOT NULL"
+	case m.Kind == "count":
+		m.Value = "1 - 2 * ((" + cmp.Or(given.Value, "1") + "\n) < 0)::int"
+	case m.Kind == "unique":
+		m.Key = "coalesce((" + given.Key + "\n)::text, '')"
+		m.Value = cmp.Or(given.Value, "1")
+		m.Where = "(" + m.Where + "\n) AND " + m.Key + " <> ''"
+	case m.Kind == "time_weighted":
+		m.Key = cmp.Or(given.Key, "''")
+	}
+	return m
+}

@@ -1,0 +1,163 @@
+// Package prospect answers one question: will this usage be billed?
+//
+// The overview, the previews, an item's advice, the customer's page and weir explain ask it. It goes by what relays have
+// stored of invoices, subscriptions and billing periods, and asks the provider nothing. So it may lag by a round, and its
+// words say what weir knows: NO INVOICE IS PROMISED UNTIL WEIR HAS SEEN A SUBSCRIPTION.
+//
+// Read returns the facts about each usage, and Judge words those of several for a person who is about to send them.
+package prospect
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/billing/closing"
+	"github.com/weir-relay/weir/internal/billing/settle"
+	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
+)
+
+// gapSQL finds the gap that keeps u off every invoice. It has u, or else it lasts: nothing shows a subscription or a price
+// that has begun since. A trial or a pause ends by itself, so only the first holds for those.
+const gapSQL = `
+SELECT g.cause, g.period_end, g.lasts, g.covers
+  FROM (SELECT facts #>> '{Gap,cause}' AS cause, period_end, u.since BETWEEN period_start AND period_end AS covers,
+               facts #>> '{Gap,cause}' NOT IN ('trial', 'pause')
+               AND NOT EXISTS (SELECT FROM lines n
+                                WHERE n.invoice <> '' AND (n.period_start > l.period_start OR u.since < l.period_start))
+               AND NOT EXISTS (SELECT FROM weir.periods p
+                                WHERE (p.customer, p.exporter) = (l.customer, l.exporter) AND p.item <> ''
+                                  AND (p.begins > l.period_start OR u.since < l.period_start)) AS lasts
+          FROM lines l
+         WHERE invoice = '' AND status <> 'equal' AND carried = 0 AND facts #>> '{Gap,cause}' = ANY ($3::text[])) g
+ WHERE covers OR lasts
+ ORDER BY covers DESC, period_end DESC
+ LIMIT 1`
+
+// linesSQL adds what the invoice lines of the customer's meter say against u.
+const linesSQL = `
+WITH lines AS MATERIALIZED (
+    SELECT *
+      FROM weir.invoice_lines
+     WHERE (exporter, customer, meter) = (u.lane COLLATE "C", u.customer COLLATE "C", u.meter COLLATE "C")
+       AND mode = ANY ('{live,test}')
+)
+SELECT (SELECT to_json(gap) FROM (` + gapSQL + `) gap) AS gap,
+       EXISTS (SELECT FROM lines WHERE invoice <> '')
+       OR EXISTS (SELECT FROM weir.periods p
+                   WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C") AND p.item <> '') AS subscribed,
+       EXISTS (SELECT FROM lines
+                WHERE ` + ledger.NeedsPersonSQL + `
+                  AND u.since >= period_start AND (u.since < period_end OR invoice = '' AND u.since = period_end)) AS undecided`
+
+// unlined says for each cause of a gap why no invoice bills its usage.
+var unlined = map[settle.Cause]string{
+	settle.Unsubscribed:   "had no subscription",
+	settle.NoSubscription: "had no subscription",
+	settle.Uninvoiced:     "had a subscription that ended without an invoice",
+	settle.Unpriced:       "had no price for this meter",
+	settle.NoPrice:        "had no price for this meter",
+	settle.Removed:        "had no price for this meter",
+	settle.Trial:          "was in a trial",
+	settle.Pause:          "had a paused subscription",
+}
+
+// Used says whose usage something is, and of when.
+type Used struct {
+	Lane     string    `json:"lane"`
+	Customer string    `json:"customer"`
+	Meter    string    `json:"meter"` // the provider's
+	Tenant   string    `json:"tenant"`
+	At       time.Time `json:"since"`
+}
+
+// Prospect is what weir knows of the invoice for some usage.
+type Prospect struct {
+	Used
+	Closes time.Time `json:"closes"`
+	// Known reports that Closes follows from the customer's billing period. Otherwise it assumes periods of a month.
+	Known bool `json:"known"`
+	// Subscribed reports that weir has seen a subscription of the customer, or an invoice for the meter, at any time.
+	Subscribed bool `json:"subscribed"`
+	// Finalized reports that weir has seen the invoice, which closed at that time.
+	Finalized bool `json:"finalized"`
+	// WrittenOff reports that what the invoice's line lacks is written off. Stays reports that it is known not to be
+	// carried forward: the line allows none, or no subscription is left.
+	WrittenOff bool `json:"written_off"`
+	Stays      bool `json:"stays"`
+	// Ended is by when the customer's last subscription had ended, or zero. Unsubscribed reports that the usage is later,
+	// so that no invoice awaits it.
+	Ended        time.Time `json:"ended"`
+	Unsubscribed bool      `json:"unsubscribed"`
+	// Cut is when an invoice has ended the period before the usage early, if no later period is known. Otherwise it is zero.
+	Cut time.Time `json:"cut"`
+	// Gap is nil unless relays have found that the customer's usage gets on no invoice.
+	Gap *Gap `json:"gap"`
+	// Undecided reports that the usage's line, or its lack of one, waits for a person.
+	Undecided bool `json:"undecided"`
+}
+
+// Gap is usage that no invoice bills, for a reason that holds for all usage of its time.
+type Gap struct {
+	Cause settle.Cause `json:"cause"`
+	Until time.Time    `json:"period_end"` // its latest usage
+	// Covers reports that it has the time that was asked about, and Lasts that weir knows of no change since.
+	Covers bool `json:"covers"`
+	Lasts  bool `json:"lasts"`
+}
+
+// Why says what the customer had, to follow its name.
+func (g *Gap) Why() string {
+	if !g.Lasts {
+		return unlined[g.Cause] + " at that time"
+	}
+	return fmt.Sprintf("%s at %s, and weir knows of no change since", unlined[g.Cause], moment(g.Until))
+}
+
+// Unseen reports whether nothing shows yet that the customer gets invoices at all.
+func (p Prospect) Unseen() bool { return !p.Subscribed && !p.Known }
+
+// Unbilled reports whether weir knows that no invoice awaits the usage.
+func (p Prospect) Unbilled() bool { return p.Unsubscribed || p.Gap != nil && p.Gap.Covers }
+
+const readSQL = `
+SELECT coalesce(json_agg(to_jsonb(u) || to_jsonb(closing) || to_jsonb(lines) ORDER BY u.n), '[]')
+  FROM ROWS FROM (json_to_recordset($1::text::json) AS (lane text, customer text, meter text, tenant text, since timestamptz))
+       WITH ORDINALITY u (lane, customer, meter, tenant, since, n),
+       LATERAL (` + closing.ProspectSQL + `) closing, LATERAL (` + linesSQL + `) lines`
+
+// firstAnswers is how long Read waits for the first database.
+const firstAnswers = 3 * time.Second
+
+// Read returns a Prospect for each usage. Of several databases, each has the edges of its own tenants, and only the first
+// has invoice lines. first is nil if db is that one. grace is the provider's InvoiceGrace.
+func Read(ctx context.Context, db, first fetch.DB, grace time.Duration, usage ...Used) ([]Prospect, error) {
+	const step = "read when invoices close"
+	text, err := json.Marshal(append([]Used{}, usage...))
+	if err != nil {
+		return nil, fetch.Wrap(step, err)
+	}
+	var causes []string
+	for cause := range unlined {
+		causes = append(causes, string(cause))
+	}
+	own, err := fetch.Value[[]Prospect](ctx, db, step, readSQL, string(text), grace.Seconds(), causes)
+	if err != nil || first == nil {
+		return own, err
+	}
+	asking, cancel := context.WithTimeout(ctx, firstAnswers)
+	defer cancel()
+	// While the first database is down, items must still be settled in the others.
+	invoiced, _ := Read(asking, first, nil, grace, usage...)
+	for i, c := range invoiced {
+		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
+			own[i] = c
+		}
+		own[i].Subscribed = own[i].Subscribed || c.Subscribed
+		own[i].Gap = c.Gap
+		own[i].Undecided = c.Undecided
+	}
+	return own, nil
+}

@@ -1,0 +1,37 @@
+package standby
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-relay/weir/internal/delivery/home"
+)
+
+// rival is a relay that would send the lane.
+type rival struct {
+	owner     string
+	startedAt time.Time // identifies the process
+	home.Turn
+}
+
+// rivalOf returns another relay as a rival. It is none if its lane has other items than ours, or takes no turns.
+func rivalOf(owner string, startedAt time.Time, theirs, ours home.Lane) (_ rival, isRival bool) {
+	sameItems := theirs.Equal(ours.Scope) && theirs.Rules == ours.Rules
+	if theirs.Turn == nil || theirs.Aside != "" || !sameItems {
+		return rival{}, false
+	}
+	return rival{owner: owner, startedAt: startedAt, Turn: *theirs.Turn}, true
+}
+
+func (r rival) same(other rival) bool {
+	return r.startedAt.Equal(other.startedAt) && r.Turn == other.Turn
+}
+
+// senderAmong returns the rival that sends instead of me, if there is one.
+func senderAmong(me rival, rivals []rival) (sender rival, found bool) {
+	sender = slices.MaxFunc(append([]rival{me}, rivals...), func(a, b rival) int {
+		return cmp.Or(cmp.Compare(a.Term, b.Term), b.startedAt.Compare(a.startedAt))
+	})
+	return sender, !sender.startedAt.Equal(me.startedAt)
+}
