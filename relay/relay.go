@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/homewatch"
 	"github.com/weir-relay/weir/internal/delivery/presence"
 	"github.com/weir-relay/weir/internal/delivery/takeover"
-	"github.com/weir-relay/weir/internal/delivery/unread"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
 )
@@ -29,7 +28,7 @@ type Relay struct {
 	counter  *checkpoint.Counter
 	due      *due.Lanes
 	trouble  *troubles
-	unread   *unread.Sources
+	unread   *unreadSources
 	stream   *replication.Stream // nil if the relay polls
 	lanes    []*lane
 
@@ -75,7 +74,7 @@ func New(c Config) (*Relay, error) {
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
 	embedded := c.ties().Servers == nil // only weir run can set it
-	r.unread = unread.New(c.Pool, c.Logger, embedded)
+	r.unread = newUnreadSources(c.Pool, c.Logger, embedded)
 	r.due = newDueLanes(r)
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, dueLanes: r.due}
 	shared.attemptsSet = attemptsSet

@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
-	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -29,8 +29,8 @@ type Applied struct {
 	*action.Act
 	Repeated bool `json:"repeated"` // it was finished before, and this is the result of then
 
-	Standing []tenanthold.Standing `json:"standing_holds,omitempty"` // that have begun or ended
-	Besides  int                   `json:"besides,omitempty"`        // their items that came after the preview, and were moved too
+	Standing []control.TenantHold `json:"standing_holds,omitempty"` // that have begun or ended
+	Besides  int                  `json:"besides,omitempty"`        // their items that came after the preview, and were moved too
 	// Producers were still open when the holds had ended. Their items may stay held.
 	Producers int `json:"open_producers,omitempty"`
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/purpose"
-	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -96,9 +96,9 @@ func (d *draft) ofItems(ctx context.Context) error {
 			return err
 		}
 	}
-	var standing []tenanthold.Standing
+	var standing []control.TenantHold
 	if act == Requeue {
-		if standing, err = tenanthold.Read(ctx, d.db); err != nil {
+		if standing, err = control.ReadHolds(ctx, d.db); err != nil {
 			return err
 		}
 	}
@@ -124,7 +124,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 			d.originals = append(d.originals, originalOf(r))
 		case act == Recover:
 			result.follow(r, proven[r.ID])
-		case slices.ContainsFunc(standing, func(h tenanthold.Standing) bool { return h.Covers(r) }):
+		case slices.ContainsFunc(standing, func(h control.TenantHold) bool { return h.Covers(r) }):
 			result.Problem = "its tenant has a standing hold: run weir release first"
 		case act == Requeue:
 			result.Problem = d.causes.check(ctx, r)

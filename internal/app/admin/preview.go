@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
-	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -61,7 +61,7 @@ type Preview struct {
 
 	Uncertain *UncertainMessages `json:"uncertain,omitempty"` // only for Resend
 
-	Standing []tenanthold.Standing `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
+	Standing []control.TenantHold `json:"standing_holds,omitempty"` // that Hold would begin, or Release end
 	// WithoutItem is raw usage that has no item yet: Abandon doesn't give it up, and it is billed after Release.
 	WithoutItem unbilled.Usage `json:"usage_without_item,omitempty"`
 

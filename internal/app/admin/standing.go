@@ -15,9 +15,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/billing/count/cutover"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/internal/delivery/purpose"
-	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -40,7 +40,7 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 		}
 		for _, tenant := range f.Tenants {
 			for _, lane := range lanes {
-				d.Standing = append(d.Standing, tenanthold.Standing{Tenant: tenant, Lane: lane})
+				d.Standing = append(d.Standing, control.TenantHold{Tenant: tenant, Lane: lane})
 			}
 		}
 		answer := "They are held too, until you run weir release."
@@ -62,7 +62,7 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 			d.warn("And later items?", "They are sent, and overtake these. To stop the whole lane in order, use weir pause "+sanitize.Argument(lane)+".")
 		}
 	case act == Release:
-		holds, err := tenanthold.Read(ctx, d.db, f.Tenants...)
+		holds, err := control.ReadHolds(ctx, d.db, f.Tenants...)
 		for _, h := range holds {
 			answer := fmt.Sprintf("That of %s by %s, since %s (%s)", holdWords(h), h.Actor, h.Since.UTC().Format(time.RFC3339), h.Reason)
 			if wholeTenants(f) && (len(f.Lanes) == 0 || slices.Contains(f.Lanes, h.Lane)) {
@@ -106,15 +106,15 @@ func (d *draft) otherTenants(ctx context.Context, names []string) {
 }
 
 // touches reports whether the preview is about the hold's tenant.
-func (d *draft) touches(h tenanthold.Standing) bool {
+func (d *draft) touches(h control.TenantHold) bool {
 	return len(d.request.Filter.Tenants) > 0 || slices.ContainsFunc(d.Found, h.Covers)
 }
 
 // stand begins or ends the standing holds of a preview, and returns how many items that has moved.
 func (db *Database) stand(ctx context.Context, tx pgx.Tx, p *Preview, by machine.Operator) (int, error) {
-	change := tenanthold.Begin
+	change := control.BeginHolds
 	if p.Action == Release.Name {
-		change = tenanthold.End
+		change = control.EndHolds
 	}
 	ids, err := change(ctx, tx, p.Standing, by)
 	return len(ids), err
@@ -128,7 +128,7 @@ func (db *Database) releaseLeft(ctx context.Context, applied *Applied, by machin
 	open, err := db.awaitProducers(ctx)
 	var ids []int64
 	if err == nil {
-		ids, err = tenanthold.ReleaseLeft(ctx, db, applied.Standing, by)
+		ids, err = control.ReleaseLeft(ctx, db, applied.Standing, by)
 	}
 	applied.Besides, applied.Producers = applied.Besides+len(ids), open
 	return fetch.Wrap("the hold has ended, but may have left items: run weir release again", err)
@@ -150,9 +150,9 @@ func (db *Database) awaitProducers(ctx context.Context) (int, error) {
 
 // CarryHolds gives another database the standing holds of a tenant who moves there.
 func (db *Database) CarryHolds(ctx context.Context, tenant string, to machine.DB) error {
-	all, err := tenanthold.Read(ctx, db, tenant)
+	all, err := control.ReadHolds(ctx, db, tenant)
 	for i := 0; i < len(all) && err == nil; i++ {
-		_, err = tenanthold.Begin(ctx, to, all[i:i+1], machine.Operator{Actor: all[i].Actor, Reason: all[i].Reason})
+		_, err = control.BeginHolds(ctx, to, all[i:i+1], machine.Operator{Actor: all[i].Actor, Reason: all[i].Reason})
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (p *Preview) StandingWords() string {
 	return "hold " + strings.Join(all, ", ") + " from now on"
 }
 
-func holdWords(h tenanthold.Standing) string {
+func holdWords(h control.TenantHold) string {
 	if h.Lane == "" {
 		return "tenant " + h.Tenant
 	}

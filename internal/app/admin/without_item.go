@@ -11,9 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
-	"github.com/weir-relay/weir/internal/delivery/tenanthold"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -25,9 +25,9 @@ import (
 const flushWait = 10 * time.Second
 
 // selectedHolds returns the standing holds of the filter's tenants and lanes.
-func (d *draft) selectedHolds(ctx context.Context, f inspect.Filter) ([]tenanthold.Standing, error) {
-	holds, err := tenanthold.Read(ctx, d.db, f.Tenants...)
-	return slices.DeleteFunc(holds, func(h tenanthold.Standing) bool {
+func (d *draft) selectedHolds(ctx context.Context, f inspect.Filter) ([]control.TenantHold, error) {
+	holds, err := control.ReadHolds(ctx, d.db, f.Tenants...)
+	return slices.DeleteFunc(holds, func(h control.TenantHold) bool {
 		return h.Lane != "" && len(f.Lanes) > 0 && !slices.Contains(f.Lanes, h.Lane)
 	}), err
 }
@@ -81,7 +81,7 @@ func (d *draft) gathering(ctx context.Context, f inspect.Filter) (g unbilled.Gat
 	holds := d.Standing
 	if d.request.Action == Abandon {
 		holds, err = d.selectedHolds(ctx, f)
-		holds = slices.DeleteFunc(holds, func(h tenanthold.Standing) bool { return !d.touches(h) })
+		holds = slices.DeleteFunc(holds, func(h control.TenantHold) bool { return !d.touches(h) })
 	}
 	for _, h := range holds {
 		g.Tenants = append(g.Tenants, h.Tenant)

@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-relay/weir/internal/app/console/component"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -20,7 +19,7 @@ import (
 //go:embed templates/*.html
 var templateFiles embed.FS
 
-// componentSource defines the elements that templates write with a capital: see package component. The attributes
+// componentSource defines the elements that templates write with a capital: see components.go. The attributes
 // rows, number, code, item, count, of, known and query, the id of an Item and the name of a Key hold a pipeline.
 // The others hold markup.
 //
@@ -73,7 +72,7 @@ func (c *Console) settingFuncs() template.FuncMap {
 
 // parse returns the templates of each page, by the name of its file.
 func (c *Console) parse() (map[string]*template.Template, error) {
-	components, err := component.Parse(componentSource, componentFuncs)
+	components, err := parseComponents(componentSource, componentFuncs)
 	if err != nil {
 		return nil, err
 	}

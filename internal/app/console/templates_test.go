@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/app/console/component"
 	"github.com/weir-relay/weir/internal/app/web"
 )
 
@@ -18,7 +17,7 @@ var (
 // ignoredAttributes returns the attributes in source without which their component has the same markup.
 func ignoredAttributes(t *testing.T, source string) (ignored []string) {
 	t.Helper()
-	components, err := component.Parse(componentSource, componentFuncs)
+	components, err := parseComponents(componentSource, componentFuncs)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/accounts"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/delivery/stripe/account"
-	"github.com/weir-relay/weir/internal/delivery/stripe/combinations"
 	"github.com/weir-relay/weir/internal/delivery/stripe/connection"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
@@ -40,7 +39,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		Records:  fromstripe.Of(e),
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
 			connection.Of(e).Account.AddHistory(ledger.Part{DB: db, Lane: lane, Records: connection.Of(e).Records}.HasAmounts)
-			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &combinations.Table{DB: db})
+			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &account.Combinations{DB: db})
 			return on.Holding(holds.Of(lane)).InOrder(db).Sender()
 		},
 		Lookup: func(db machine.DB) Lookup {

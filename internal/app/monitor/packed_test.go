@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/billing/bulk/resaved"
+	"github.com/weir-relay/weir/internal/billing/bulk/imported"
 	"github.com/weir-relay/weir/internal/billing/count/balance"
 	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/billing/failover"
@@ -147,7 +147,7 @@ func peoplesAnswers(t *testing.T, db *pgtest.DB, seed uint64) (answers []string)
 		note("hour of " + it.Identifier)(report.ReadHour(ctx, pool, it.TenantKey, "tokens", it.InsertedAt.Truncate(24*time.Hour)))
 		again := outbox.Item{Payload: json.RawMessage(strings.Replace(string(it.Payload), `.5"`, `.50"`, 1))}
 		note("enqueue "+it.Identifier)(nil, pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-			note("same amount")(resaved.SameAmounts(ctx, tx, []outbox.Item{again}, []outbox.Mismatch{{ID: it.ID}}))
+			note("same amount")(imported.SameAmounts(ctx, tx, []outbox.Item{again}, []outbox.Mismatch{{ID: it.ID}}))
 			return nil
 		}))
 		if it.State != machine.Rejected {

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype/zeronull"
 
 	"github.com/weir-relay/weir/internal/base/payload"
-	"github.com/weir-relay/weir/internal/billing/bulk/resaved"
+	"github.com/weir-relay/weir/internal/billing/bulk/imported"
 	"github.com/weir-relay/weir/outbox"
 )
 
@@ -41,7 +41,7 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	for i := range records {
 		items[i] = records[i].Item
 	}
-	others, err := resaved.OtherVersions(ctx, tx, items)
+	others, err := imported.OtherVersions(ctx, tx, items)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 		e.fresh = e.fresh && !r.Existing
 	}
 	if mismatch != nil {
-		same, err := resaved.SameAmounts(ctx, tx, items, mismatch.Items)
+		same, err := imported.SameAmounts(ctx, tx, items, mismatch.Items)
 		if err != nil {
 			return nil, err
 		}

@@ -1,5 +1,5 @@
 // Package control keeps what people tell all relays about a lane: to pause it, to try its items at once, or that
-// its receiver bills.
+// its receiver bills. It also keeps the standing holds of tenants.
 //
 // weir.lane_controls is the truth. The claim itself refuses the items of a paused lane (machine/sql/claim.sql), so a pause
 // changes no item, and doesn't depend on what a relay knows. Relays read the table only while items are due: to stop

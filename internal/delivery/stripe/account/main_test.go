@@ -3,10 +3,7 @@ package account
 import (
 	"testing"
 
-	"github.com/weir-relay/weir/internal/lab/loopback"
+	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-func TestMain(m *testing.M) {
-	loopback.Only()
-	m.Run()
-}
+func TestMain(m *testing.M) { pgtest.Main(m) }

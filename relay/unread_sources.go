@@ -1,5 +1,4 @@
-// Package unread finds sources of items that an embedded relay doesn't read, such as outbox tables, and logs them.
-package unread
+package relay
 
 import (
 	"context"
@@ -11,9 +10,11 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/timeout"
 )
 
-// Sources tells a program that embeds a relay of rows that only weir run turns into items. That command may be
+// This file finds sources of items that an embedded relay doesn't read, such as outbox tables, and logs them.
+
+// unreadSources tells a program that embeds a relay of rows that only weir run turns into items. That command may be
 // running elsewhere, so each source gets one notice, and a warning only when nobody reads it.
-type Sources struct {
+type unreadSources struct {
 	Log   *slog.Logger
 	Every time.Duration // the least time between two checks
 
@@ -25,10 +26,10 @@ type Sources struct {
 	stalled map[string]bool // by source, as last seen
 }
 
-// sourcesSQL selects the sources, and whether each has stalled. weir run visits a subscription every minute, but
+// unreadSourcesSQL selects the sources, and whether each has stalled. weir run visits a subscription every minute, but
 // moves a cursor of usage only if there are new rows. Each kind has its own statement, since a role may lack the
 // privileges for some.
-var sourcesSQL = []string{
+var unreadSourcesSQL = []string{
 	`SELECT 'subscription ' || name, cut_at < now() - interval '5 minutes' FROM weir.subscriptions`,
 	`SELECT 'outbox table ' || relation, moved_at < now() - interval '5 minutes' FROM weir.outbox_tables`,
 	`SELECT 'attached table ' || source, false FROM weir.cursors WHERE source <> 'usage'`,
@@ -39,13 +40,13 @@ var sourcesSQL = []string{
 	  WHERE c.source = 'usage'`,
 }
 
-// New returns the sources of a database. Unless the relay is embedded, they are never checked.
-func New(db fetch.DB, log *slog.Logger, embedded bool) *Sources {
-	return &Sources{Log: log, Every: time.Minute, db: db, embedded: embedded, stalled: map[string]bool{}}
+// newUnreadSources returns the sources of a database. Unless the relay is embedded, they are never checked.
+func newUnreadSources(db fetch.DB, log *slog.Logger, embedded bool) *unreadSources {
+	return &unreadSources{Log: log, Every: time.Minute, db: db, embedded: embedded, stalled: map[string]bool{}}
 }
 
 // CheckIfDue logs the sources that are new, or have stalled since the last check.
-func (u *Sources) CheckIfDue(ctx context.Context) {
+func (u *unreadSources) CheckIfDue(ctx context.Context) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.embedded || time.Since(u.checked) < u.Every {
@@ -54,7 +55,7 @@ func (u *Sources) CheckIfDue(ctx context.Context) {
 	u.checked = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	for _, sql := range sourcesSQL {
+	for _, sql := range unreadSourcesSQL {
 		var source string
 		var stalled bool
 		err := fetch.Rows(ctx, u.db, "look for sources", sql).Each([]any{&source, &stalled}, func() error {
@@ -68,7 +69,7 @@ func (u *Sources) CheckIfDue(ctx context.Context) {
 }
 
 // report logs what is new about a source. mu must be held.
-func (u *Sources) report(source string, stalled bool) {
+func (u *unreadSources) report(source string, stalled bool) {
 	wasStalled, known := u.stalled[source]
 	u.stalled[source] = stalled
 	switch {

@@ -1,4 +1,13 @@
-// Package component lets templates share markup that encloses other markup, which html/template can't pass to a
+package console
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"text/template"
+)
+
+// This file lets templates share markup that encloses other markup, which html/template can't pass to a
 // partial. A component is an element whose name begins with a capital:
 //
 //	<Note>{{.Text}}</Note>
@@ -16,47 +25,39 @@
 // The attributes if, with and range put any component, and its heading, into the action of that name:
 //
 //	<Note range=".Notes">{{.}}</Note>
-package component
-
-import (
-	"fmt"
-	"regexp"
-	"strings"
-	"text/template"
-)
 
 var (
-	attribute = regexp.MustCompile(`\s+(\w+)(="((?:\{\{[^}]*\}\}|[^"])*)")?`)
-	tag       = regexp.MustCompile(`</?([A-Z]\w*)((?:` + attribute.String() + `)*)/?>`)
-	anyTag    = regexp.MustCompile(`</?[A-Z].*`)
-	lineBreak = regexp.MustCompile(`\n\s*`)
+	attribute       = regexp.MustCompile(`\s+(\w+)(="((?:\{\{[^}]*\}\}|[^"])*)")?`)
+	tag             = regexp.MustCompile(`</?([A-Z]\w*)((?:` + attribute.String() + `)*)/?>`)
+	anyComponentTag = regexp.MustCompile(`</?[A-Z].*`)
+	lineBreak       = regexp.MustCompile(`\n\s*`)
 )
 
-// Set holds the definitions of components.
-type Set struct{ definitions *template.Template }
+// components holds the definitions of components.
+type components struct{ definitions *template.Template }
 
-// Parse reads definitions. It drops their line breaks and indentation, so that they add no space to a page.
-func Parse(source string, funcs template.FuncMap) (Set, error) {
+// parseComponents reads definitions. It drops their line breaks and indentation, so that they add no space to a page.
+func parseComponents(source string, funcs template.FuncMap) (components, error) {
 	t := template.New("").Delims("[[", "]]").Option("missingkey=zero").Funcs(funcs)
 	t, err := t.Parse(lineBreak.ReplaceAllString(source, ""))
-	return Set{definitions: t}, err
+	return components{definitions: t}, err
 }
 
 // element holds a component's attributes, body and headings, and notes which columns it has.
 type element map[string]string
 
 // Expand returns the source of a template with each component replaced by its markup.
-func (s Set) Expand(source string) (string, error) {
+func (s components) Expand(source string) (string, error) {
 	page := element{}
 	_, err := s.fill(page, source, "")
-	if malformed := anyTag.FindString(page["body"]); malformed != "" {
+	if malformed := anyComponentTag.FindString(page["body"]); malformed != "" {
 		return "", fmt.Errorf("malformed tag: %s", malformed)
 	}
 	return page["body"], err
 }
 
 // fill expands source into parent up to the tag end, and returns what follows that.
-func (s Set) fill(parent element, source, end string) (rest string, err error) {
+func (s components) fill(parent element, source, end string) (rest string, err error) {
 	for found := tag.FindStringSubmatch(source); found != nil; found = tag.FindStringSubmatch(source) {
 		text, rest, _ := strings.Cut(source, found[0])
 		parent["body"] += text

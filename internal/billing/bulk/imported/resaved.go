@@ -1,5 +1,4 @@
-// Package resaved recognises items of the outbox whose numbers a spreadsheet has saved with more or fewer zeros.
-package resaved
+package imported
 
 import (
 	"context"
@@ -13,11 +12,13 @@ import (
 	"github.com/weir-relay/weir/outbox"
 )
 
-var decimal = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?$`)
+// This file recognises items of the outbox whose numbers a spreadsheet has saved with more or fewer zeros.
+
+var plainNumber = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?$`)
 
 // paddings returns a number without zeros behind its decimals, and with one. It returns nil for any other text.
 func paddings(text string) []string {
-	if !decimal.MatchString(text) {
+	if !plainNumber.MatchString(text) {
 		return nil
 	}
 	whole, decimals, _ := strings.Cut(text, ".")

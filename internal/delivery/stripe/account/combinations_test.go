@@ -1,4 +1,4 @@
-package combinations
+package account
 
 import (
 	"fmt"
@@ -14,12 +14,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m) }
-
 func reserve(t *testing.T, db *pgtest.DB, model string, limit int) bool {
 	t.Helper()
 	ev := &payload.Event{Meter: "m", Usage: payload.Usage{Customer: "cus_1", Dimensions: map[string]string{"model": model, "az": "ä<"}}}
-	ok, err := (&Table{DB: relaytest.Pool(t, db)}).Reserve(t.Context(), payload.Test, ev, limit)
+	ok, err := (&Combinations{DB: relaytest.Pool(t, db)}).Reserve(t.Context(), payload.Test, ev, limit)
 	if err != nil {
 		t.Error(err)
 	}

@@ -1,5 +1,4 @@
-// Package tenanthold keeps the standing holds, which stop a tenant's present and future items until a person ends them.
-package tenanthold
+package control
 
 import (
 	"context"
@@ -9,9 +8,11 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Standing is a hold that quarantines each new item of a tenant, in the producer's own transaction. So it holds
+// This file keeps the standing holds, which stop a tenant's present and future items until a person ends them.
+
+// TenantHold is a hold that quarantines each new item of a tenant, in the producer's own transaction. So it holds
 // whichever relay runs.
-type Standing struct {
+type TenantHold struct {
 	Tenant string    `json:"tenant_key"`
 	Lane   string    `json:"lane,omitempty"` // "" for all
 	Since  time.Time `json:"since,omitzero"`
@@ -20,13 +21,13 @@ type Standing struct {
 }
 
 // Covers reports whether the hold is for an item.
-func (h Standing) Covers(r *machine.Record) bool {
+func (h TenantHold) Covers(r *machine.Record) bool {
 	return h.Tenant == r.TenantKey && (h.Lane == "" || h.Lane == r.Exporter)
 }
 
-// Read returns the holds of the tenants, or all if none is named.
-func Read(ctx context.Context, db fetch.Writer, tenants ...string) ([]Standing, error) {
-	return fetch.Structs[Standing](ctx, db, "read the standing holds", `
+// ReadHolds returns the holds of the tenants, or all if none is named.
+func ReadHolds(ctx context.Context, db fetch.Writer, tenants ...string) ([]TenantHold, error) {
+	return fetch.Structs[TenantHold](ctx, db, "read the standing holds", `
 SELECT tenant_key, exporter, since, actor, reason
   FROM weir.holds
  WHERE coalesce(cardinality($1::text[]), 0) = 0 OR tenant_key = ANY ($1)
@@ -41,8 +42,8 @@ SELECT d.id, d.lease_token, o.identity
  WHERE EXISTS (SELECT FROM unnest($1::text[], $2::text[]) h (tenant, lane) WHERE h.tenant = o.tenant_key AND h.lane IN ('', d.exporter))
    AND `
 
-// Begin makes the holds stand, and holds the items that are pending by now. It returns their ids.
-func Begin(ctx context.Context, db fetch.Writer, holds []Standing, by machine.Operator) ([]int64, error) {
+// BeginHolds makes the holds stand, and holds the items that are pending by now. It returns their ids.
+func BeginHolds(ctx context.Context, db fetch.Writer, holds []TenantHold, by machine.Operator) ([]int64, error) {
 	tenants, lanes := holdKeys(holds)
 	_, err := db.Exec(ctx, `
 INSERT INTO weir.holds (tenant_key, exporter, actor, reason)
@@ -58,8 +59,8 @@ SELECT *, $3, $4 FROM unnest($1::text[], $2::text[])
 	return machine.NewStore(db, machine.DefaultPolicy()).HoldAll(ctx, items, by)
 }
 
-// End ends the holds, and releases their items as ReleaseLeft does.
-func End(ctx context.Context, db fetch.Writer, holds []Standing, by machine.Operator) ([]int64, error) {
+// EndHolds ends the holds, and releases their items as ReleaseLeft does.
+func EndHolds(ctx context.Context, db fetch.Writer, holds []TenantHold, by machine.Operator) ([]int64, error) {
 	tenants, lanes := holdKeys(holds)
 	_, err := db.Exec(ctx, `DELETE FROM weir.holds WHERE (tenant_key, exporter) IN (SELECT * FROM unnest($1::text[], $2::text[]))`, tenants, lanes)
 	if err != nil {
@@ -70,7 +71,7 @@ func End(ctx context.Context, db fetch.Writer, holds []Standing, by machine.Oper
 
 // ReleaseLeft releases the items of holds that have ended, unless another one covers them. It returns their ids. A producer
 // that was open at the end may commit more: see locks.Producers.
-func ReleaseLeft(ctx context.Context, db fetch.Writer, ended []Standing, by machine.Operator) ([]int64, error) {
+func ReleaseLeft(ctx context.Context, db fetch.Writer, ended []TenantHold, by machine.Operator) ([]int64, error) {
 	items, err := covered(ctx, db, ended, `d.attention AND d.quarantine_reason = '`+machine.Held+`'
    AND NOT EXISTS (SELECT FROM weir.holds h WHERE h.tenant_key = o.tenant_key COLLATE "C" AND h.exporter IN ('', d.exporter))`)
 	if err != nil {
@@ -79,13 +80,13 @@ func ReleaseLeft(ctx context.Context, db fetch.Writer, ended []Standing, by mach
 	return machine.NewStore(db, machine.DefaultPolicy()).RequeueAll(ctx, items, by)
 }
 
-func covered(ctx context.Context, db fetch.Writer, holds []Standing, condition string) ([]machine.Version, error) {
+func covered(ctx context.Context, db fetch.Writer, holds []TenantHold, condition string) ([]machine.Version, error) {
 	tenants, lanes := holdKeys(holds)
 	rows := fetch.Rows(ctx, db, "find the tenant's items", coveredSQL+condition, tenants, lanes)
 	return fetch.Fields(rows, func(v *machine.Version) []any { return []any{&v.ID, &v.Token, (*fetch.Digest)(&v.Identity)} })
 }
 
-func holdKeys(holds []Standing) (tenants, lanes []string) {
+func holdKeys(holds []TenantHold) (tenants, lanes []string) {
 	for _, h := range holds {
 		tenants = append(tenants, h.Tenant)
 		lanes = append(lanes, h.Lane)

@@ -1,4 +1,4 @@
-package combinations
+package account
 
 import (
 	"context"
@@ -11,8 +11,26 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Table implements stripe.Combinations with weir.combinations.
-type Table struct {
+// Combinations implements stripe.Combinations.
+//
+// It counts the combinations of dimensions that each customer has on each of
+// Stripe's meters. Stripe takes a limited number over all events, and drops events with further ones after it has
+// accepted them.
+//
+// A combination is identified by mode, event name, customer, and a digest of the dimensions. The database is
+// authoritative (weir.combinations), so the count holds for all relays, and after the items are removed.
+//
+// # Invariants
+//
+//   - A combination is recorded before its first event is sent. So the count may be too high, if Stripe then refuses
+//     the event for another reason, but not too low for what this database has sent.
+//   - Nothing here removes a combination. After creating a meter again under the same event name, delete its rows and
+//     restart the relays. An upgrade begins the count with the latest million items that name a meter.
+//
+// # On failure
+//
+// If the table can't be written, the item waits.
+type Combinations struct {
 	DB machine.DB
 
 	mu       sync.Mutex
@@ -36,11 +54,11 @@ WITH new AS (
 )
 SELECT EXISTS (SELECT FROM known) OR EXISTS (SELECT FROM added)`
 
-// maxKnown limits the combinations that a Table keeps in memory, to some tens of megabytes.
+// maxKnown limits the combinations that are kept in memory, to some tens of megabytes.
 const maxKnown = 1 << 19
 
 // Reserve implements stripe.Combinations.
-func (c *Table) Reserve(ctx context.Context, mode payload.Mode, ev *payload.Event, limit int) (ok bool, err error) {
+func (c *Combinations) Reserve(ctx context.Context, mode payload.Mode, ev *payload.Event, limit int) (ok bool, err error) {
 	dimensions, err := json.Marshal(ev.Dimensions)
 	if err != nil {
 		return false, err

@@ -1,4 +1,4 @@
-package component
+package console
 
 import (
 	"html/template"
@@ -8,7 +8,7 @@ import (
 
 func expand(t *testing.T, source string) (string, error) {
 	t.Helper()
-	set, err := Parse(`
+	set, err := parseComponents(`
 		[[define "Link"]]
 			<a href="[[.to]]" title="[[.body]]"[[if .hidden]] hidden[[end]]>[[.body]]</a>
 		[[end]]
