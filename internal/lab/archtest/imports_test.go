@@ -25,6 +25,19 @@ type ban struct {
 	why      string
 }
 
+const (
+	// providerParts talk to Stripe or Metronome.
+	providerParts = "./internal/delivery/stripe/... ./internal/delivery/metronome/... " +
+		"./internal/billing/fromstripe/... ./internal/billing/frommetronome"
+	// relayParts run inside a relay.
+	relayParts = "./internal/delivery/due/... ./internal/delivery/sieve ./internal/delivery/presence " +
+		"./internal/delivery/standby ./internal/delivery/takeover ./internal/delivery/homewatch " +
+		"./internal/delivery/olditems ./internal/delivery/timeout"
+)
+
+// except returns the patterns that take some packages out of a list.
+func except(patterns string) string { return "!" + strings.ReplaceAll(patterns, " ", " !") }
+
 // bans lists the imports that would do harm, although the ranks allow them. All other imports are allowed.
 var bans = []ban{
 	{
@@ -33,17 +46,18 @@ var bans = []ban{
 		why:      "applications import this package, and must not be linked with the relay",
 	},
 	{
-		packages: "./internal/core/...",
-		imports:  "./... !./internal/core/... !./internal/rows/... !./internal/base/... !./machine",
-		why:      "the shared parts lie below the engines that share them",
+		packages: "./machine ./migrations/... ./exporter ./internal/delivery/stuckrows ./internal/delivery/lostcommits",
+		imports: "./... !./internal/base/... !./outbox !./migrations/... !./machine " +
+			"!./internal/delivery/stuckrows !./internal/delivery/lostcommits",
+		why: "the other parts agree on the schema, an item's states and the exporter's contract, so these depend on none of them",
 	},
 	{
-		packages: "./machine/... ./migrations/...",
-		imports:  "./usage ./exporter/...",
-		why:      "the schema and an item's states are what the other parts agree on, so they depend on none of them",
+		packages: "./internal/delivery/... ./internal/billing/... ./replication/... ./checkpoint",
+		imports:  "./relay ./tracing ./exporter/*/...",
+		why:      "a relay and an exporter are built from these parts, and the program joins them",
 	},
 	{
-		packages: "./cmd/... ./examples/... ./exporter/exportertest ./internal/engine/...",
+		packages: "./cmd/... ./examples/... ./exporter/exportertest",
 		imports:  "./internal/app/...",
 		why:      "these work without the program's commands, pages and settings file",
 	},
@@ -58,24 +72,25 @@ var bans = []ban{
 		why:      "a feature works the same in each of its hosts, so it knows none of them",
 	},
 	{
-		packages: "./relay ./replication/... ./checkpoint ./internal/engine/...",
-		imports:  "./exporter/*/... ./internal/providers/...",
-		why:      "an engine serves every destination through an interface",
+		packages: "./... !./exporter/*/... !./internal/app/... !./internal/trial/... !./internal/lab/... !./examples/... " +
+			except(providerParts),
+		imports: "./exporter/*/... " + providerParts,
+		why:     "the relay and billing serve every destination through an interface",
 	},
 	{
-		packages: "./exporter/... ./internal/providers/...",
-		imports:  "./relay ./internal/delivery/... ./replication/... ./checkpoint",
+		packages: "./exporter/... " + providerParts,
+		imports:  "./relay ./replication/... ./checkpoint ./internal/delivery ./internal/delivery/host ./internal/delivery/schedule",
 		why:      "an exporter gets items and returns outcomes, however the items were found",
 	},
 	{
-		packages: "./... !./relay !./internal/delivery/...",
-		imports:  "./internal/delivery/*/... !./internal/delivery/host !./internal/delivery/schedule",
+		packages: "./... !./relay !./internal/delivery/schedule " + except(relayParts),
+		imports:  relayParts,
 		why:      "these are the parts of a relay, and only a relay runs them",
 	},
 	{
-		packages: "./relay ./internal/delivery/...",
-		imports:  "./internal/engine/... !./internal/delivery/...",
-		why:      "an outbox row's short path works without counting and checking",
+		packages: "./relay " + relayParts,
+		imports:  "./internal/delivery/subscription ./internal/delivery/outboxtable ./internal/delivery/retention",
+		why:      "only weir run has these jobs, and an item's path works without them",
 	},
 	{
 		packages: "./... !./internal/delivery/due !./internal/delivery/schedule",
@@ -83,9 +98,9 @@ var bans = []ban{
 		why:      "package due alone finds due items and holds their queue; schedule shares a constant with it",
 	},
 	{
-		packages: "./internal/billing/count/... !./internal/billing/count !./internal/billing/periods " +
+		packages: "./internal/billing/count/... !./internal/billing/count " +
 			"!./internal/billing/count/pass !./internal/billing/count/databases",
-		imports: "./internal/billing/count/... !./internal/billing/count/store",
+		imports: "./internal/billing/count/... ./internal/billing/periods !./internal/billing/count/store",
 		why:     "each of these jobs can be read without the others",
 	},
 	{
@@ -127,7 +142,7 @@ var bans = []ban{
 		why:      "a comparison changes nothing",
 	},
 	{
-		packages: "./exporter/... ./internal/providers/...",
+		packages: providerParts,
 		imports:  "./internal/billing/invoice/... !./internal/billing/invoice/feeds",
 		why:      "a provider says what it has invoiced, and needn't know what becomes of that",
 	},
@@ -143,16 +158,16 @@ var bans = []ban{
 		why:     "this package decides over plain values, so that its tests need no server",
 	},
 	{
-		packages: "./exporter/*/sandbox/... ./internal/providers/*/sandbox/... " +
+		packages: "./exporter/*/sandbox/... ./internal/trial/*/sandbox/... " +
 			"./internal/lab/torture/judge ./internal/lab/torture/stage " +
 			"./internal/lab/torture/invoices ./internal/lab/torture/shards ./internal/lab/torture/year",
-		imports: "./... !./exporter/*/sandbox/... !./internal/providers/*/sandbox/... !./internal/lab/... !./internal/base/wait " +
+		imports: "./... !./exporter/*/sandbox/... !./internal/trial/*/sandbox/... !./internal/lab/... !./internal/base/wait " +
 			"!./internal/trial/postgres !./internal/trial/process !./internal/trial/proxy !./internal/trial/localhttp " +
 			"!./internal/trial/script",
 		why: "a sandbox or a model that shared code with weir would share its mistakes",
 	},
 	{
-		packages: "./... !./exporter/*/... !./internal/providers/... !./internal/lab/...",
+		packages: "./... !./exporter/*/... !./internal/trial/*/sandbox/... !./internal/lab/... " + except(providerParts),
 		imports:  "github.com/stripe/... github.com/twmb/... github.com/aws/... github.com/nats-io/... github.com/rabbitmq/...",
 		why:      "only a destination's exporter knows its client library",
 	},
@@ -228,6 +243,9 @@ func TestBansMatch(t *testing.T) {
 		{module + "internal/delivery/due/arrivals", module + "exporter/kafka", true},
 		{module + "internal/delivery/due/arrivals", module + "exporter", false},
 		{module + "internal/trial/stripe/sandbox/metering", module + "internal/base/payload", true},
+		{module + "internal/billing/invoice", module + "internal/billing/fromstripe", true},
+		{module + "internal/billing/fromstripe", module + "internal/delivery/stripe/api", false},
+		{module + "internal/billing/count", module + "internal/delivery/presence", true},
 		{module + "relay", "github.com/twmb/franz-go/pkg/kgo", true},
 		{module + "exporter/kafka", "github.com/twmb/franz-go/pkg/kgo", false},
 	} {

@@ -7,19 +7,30 @@ import (
 	"testing"
 )
 
+// relayHalf has the packages that deliver items, and those that applications import, with the patterns of a ban.
+const relayHalf = "./outbox/... ./usage ./inbox ./migrations/... ./machine ./replication/... ./checkpoint " +
+	"./relay ./tracing ./exporter/... ./internal/delivery/..."
+
+// Billing stands on the relay, never the reverse. So the relay can be read, built and embedded without billing.
+func TestRelayNeedsNoBilling(t *testing.T) {
+	const billing = "./internal/billing/..."
+	for _, p := range packages(t, append([]string{"-deps"}, strings.Fields(relayHalf)...)...) {
+		for _, imported := range p.Imports {
+			if matches(billing, imported) && !matches(billing, p.ImportPath) {
+				t.Errorf("%s imports %s, and so the relay needs billing: let internal/app hand it what it needs",
+					p.ImportPath, imported)
+			}
+		}
+	}
+}
+
 // ranks lists all packages, from the lowest, with the patterns of a ban. A package imports only those of its own rank and
 // of lower ones. name is the rank's word in the drawing of docs/architecture.md.
 var ranks = []struct{ name, packages string }{
 	{"base", "./internal/base/..."},
-	{"outbox", "./outbox/... ./usage ./inbox ./migrations/..."},
-	{"rows", "./internal/rows/..."},
-	{"machine", "./machine"},
-	{"exporter", "./exporter"},
-	{"core", "./internal/core/..."},
-	{"engine", "./internal/engine/... !./internal/billing/count/counttest ./replication/... ./checkpoint"},
-	{"relay", "./relay ./tracing ./internal/providers/..."},
-	{"exporter/*", "./exporter/*/... !./exporter/exportertest"},
-	{"trial", "./internal/trial/..."},
+	{"relay", relayHalf + " !./exporter/exportertest !./exporter/*/sandbox/..."},
+	{"billing", "./internal/billing/... !./internal/billing/count/counttest"},
+	{"trial", "./internal/trial/... ./exporter/*/sandbox/..."},
 	{"app", "./internal/app/..."},
 	{"weir", "./ ./cmd/... ./weirtest ./exporter/exportertest ./examples/..."},
 	{"lab", "./internal/lab/... ./internal/billing/count/counttest ./deploy ./docs/..."},
