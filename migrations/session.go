@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
 // session is an open database.
@@ -42,7 +45,12 @@ func with(ctx context.Context, url string, o *Options, do func(session) error) e
 func (s session) run(ctx context.Context, o *Options, statements ...string) error {
 	return o.retry(ctx, s.db, func() error {
 		for _, statement := range statements {
-			if _, err := s.db.ExecContext(ctx, statement); err != nil {
+			_, err := s.db.ExecContext(ctx, statement)
+			if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "2BP01" {
+				return fmt.Errorf("an object that this migration drops is in use (%s): drop what uses it, migrate, "+
+					"and create that again: %w", sanitize.Line(pg.Detail), err)
+			}
+			if err != nil {
 				return err
 			}
 		}

@@ -9,13 +9,15 @@
 // that has to be dropped and created again keeps its owner and grants. Write a trigger as pg_get_triggerdef prints it, or
 // each upgrade locks its table to replace it.
 //
-// A new object may need a line in ../grants.txt. Then run make schema, which rewrites ../privileges.txt.
+// A new object may need a line in ../grants.txt. After you add or delete one, run make schema, which rewrites
+// ../privileges.txt. Three functions change like a table, because tables use them: weir.copied, weir.next_id and
+// weir.window_hours.
 //
 // # Changing a table
 //
-// Edit its file, which is what a new installation runs. Add a numbered step to ../history for the databases that exist,
-// and its way back to ../rollback.sql. Then run make schema, which rewrites ../schema.json. A test compares an upgraded
-// schema with a new one. The same goes for weir.copied, weir.next_id and weir.window_hours, which tables use.
+// Edit its file, which is what a new installation runs. For the databases that exist, add a step with the next number,
+// such as ../history/0157_level_notes.sql. Add the way back to ../rollback.sql, which has the format of a step. Then run
+// make schema, which rewrites ../schema.json. TestUpgradeAndRollbackOfThePreviousRelease compares the results.
 //
 // A step has up to three parts:
 //
@@ -25,7 +27,7 @@
 //	CREATE INDEX CONCURRENTLY levels_note_idx ON weir.levels (note);
 //
 //	-- weir:before-objects
-//	LOCK weir.outbox;
+//	DROP VIEW weir.level_remarks; -- it loses a column, so its source can't replace it
 //
 //	-- weir:after-objects
 //	UPDATE weir.levels SET note = remark WHERE remark IS NOT NULL;

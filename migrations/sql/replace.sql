@@ -4,7 +4,9 @@ DECLARE
     o          record;
     applied    record;        -- weir.applied_source
     rights     jsonb;         -- the owner and the grants of each function and view
-    listed     text[] := '{}';
+    ours       text[];        -- the objects that this transaction may drop
+    listed     text[] := '{}'; -- the objects of the source
+    earlier    regprocedure;
     triggers   text[] := '{}'; -- the statements that replace or drop triggers
     to_lock    regclass[] := '{}';
     to_exclude regclass[] := '{}'; -- DROP TRIGGER also waits for readers
@@ -40,6 +42,7 @@ IF to_regclass('weir.applied_source') IS NOT NULL THEN
 ELSE
     SELECT 0::bigint AS version, '' AS digest, '{}'::text[] AS earlier_digests, '{}'::text[] AS objects INTO applied;
 END IF;
+ours := applied.objects;
 
 SET LOCAL check_function_bodies = off; -- a function may call one that comes later
 FOR o IN SELECT * FROM (VALUES
@@ -62,8 +65,11 @@ FOR o IN SELECT * FROM (VALUES
             END;
         END IF;
         CONTINUE WHEN same;
-        EXECUTE concat((SELECT 'DROP ROUTINE ' || string_agg(oid::regprocedure::text, ', ')
-                          FROM pg_proc WHERE proname = o.name::name AND pronamespace = 'weir'::regnamespace));
+        -- The old function is dropped last, since a trigger or view may use it until that is replaced too.
+        FOR earlier IN SELECT oid FROM pg_proc WHERE proname = o.name::name AND pronamespace = 'weir'::regnamespace LOOP
+            EXECUTE format('ALTER ROUTINE %s RENAME TO replaced_%s', earlier, earlier::oid);
+            ours := ours || ('function replaced_' || earlier::oid);
+        END LOOP;
         EXECUTE o.sql;
     ELSIF o.kind = 'view' THEN
         relation := to_regclass('weir.' || o.name);
@@ -94,7 +100,7 @@ SET LOCAL check_function_bodies = on;
 FOR o IN SELECT tgname, tgrelid::regclass AS id, format('trigger %s.%s', relname, tgname) AS name
            FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
           WHERE relnamespace = 'weir'::regnamespace AND NOT tgisinternal AND tgparentid = 0 LOOP
-    CONTINUE WHEN o.name = ANY (listed) OR o.name <> ALL (applied.objects);
+    CONTINUE WHEN o.name = ANY (listed) OR o.name <> ALL (ours);
     triggers := triggers || format('DROP TRIGGER %I ON %s', o.tgname, o.id);
     to_exclude := to_exclude || o.id;
 END LOOP;
@@ -116,7 +122,7 @@ EXECUTE format('CREATE OR REPLACE VIEW weir.applied_source AS
 REVOKE ALL ON ALL ROUTINES IN SCHEMA weir FROM PUBLIC;
 {{template "seal.sql"}}
 EXECUTE concat((SELECT string_agg(sql, '') FROM jsonb_to_recordset(rights) r (id oid, name text, sql text)
-                 WHERE id <> ALL (known) AND name = ANY (listed)));
+                 WHERE name = ANY (listed) AND (id <> ALL (known) OR 'function replaced_' || id = ANY (ours))));
 
 {{range .Steps}}{{if .After -}}
 IF {{if $.Rollback}}true{{else}}installed < {{.Version}}{{end}} THEN
@@ -127,7 +133,7 @@ FOR fix IN SELECT format('DROP %s IF EXISTS %s', keyword, string_agg(name, ', ')
                     UNION ALL
                    SELECT 'VIEW', oid::regclass::text, 'view ' || relname FROM pg_class
                     WHERE relnamespace = 'weir'::regnamespace AND relkind = 'v') present (keyword, name, id)
-            WHERE id = ANY (applied.objects) AND id <> ALL (listed)
+            WHERE id = ANY (ours) AND id <> ALL (listed)
             GROUP BY keyword
             ORDER BY keyword LOOP
     EXECUTE fix;
