@@ -75,8 +75,8 @@ func (f *fixture) stage(db queryRower, in intent) (id int64) {
 		in.mapping = "1"
 	}
 	err := db.QueryRow(f.Context(), `
-SELECT weir.enqueue('tenant', $1, 'test', $3, '{"value": 1}', exporter => $2,
-                    order_key => nullif($4, ''), source => nullif($5, ''), quarantine_reason => nullif($6, ''))`,
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, exporter, order_key, source, quarantine_reason)
+VALUES ('tenant', $1, 'test', $3, '{"value": 1}', $2, nullif($4, ''), nullif($5, ''), nullif($6, '')) RETURNING id`,
 		in.ref, in.exporter, in.mapping, in.orderKey, in.source, in.quarantine).Scan(&id)
 	if err != nil {
 		f.Fatalf("enqueue %+v: %v", in, err)

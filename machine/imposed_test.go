@@ -105,7 +105,7 @@ func (f *fixture) lives(ref string) {
 	defer pool.Close()
 	store := NewStore(pool, DefaultPolicy())
 	var id int64
-	err = pool.QueryRow(f.Context(), `SELECT weir.enqueue('café', $1, 'test', '1', '{"of": "東京 é \\ '' \"", "value": 0.1234567890123456789}')`, ref).Scan(&id)
+	err = pool.QueryRow(f.Context(), `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('café', $1, 'test', '1', '{"of": "東京 é \\ '' \"", "value": 0.1234567890123456789}') RETURNING id`, ref).Scan(&id)
 	if err != nil {
 		f.Fatalf("enqueue: %v", err)
 	}

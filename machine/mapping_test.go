@@ -17,7 +17,7 @@ func mappedTo(t testing.TB, meter string) Claimer {
 }
 
 func (f *fixture) enqueueChat() {
-	f.db.Exec(f, `SELECT weir.enqueue('tenant', 'chat', 'test', '1', '{"feature": "chat"}')`)
+	f.db.Exec(f, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('tenant', 'chat', 'test', '1', '{"feature": "chat"}')`)
 }
 
 // sweepOne claims the only item, and checks the meter of its earlier attempts.
@@ -39,7 +39,7 @@ func (f *fixture) sweepOne(c Claimer, want string) *Item {
 
 func (f *fixture) handBack(it *Item, cost Cost) {
 	f.Helper()
-	back := Postponement{Ref: it.Ref(), Cause: Cause{Code: "test"}, Cost: cost, First: it.FirstAttempt}
+	back := Postponement{Ref: it.Ref(), Code: "test", Cost: cost, First: it.FirstAttempt}
 	if _, err := f.Retry(f.Context(), []Postponement{back}); err != nil {
 		f.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestItemKeepsTheMappingOfItsFirstAttempt(t *testing.T) {
 			f.handBack(f.sweepOne(to("unsent"), ""), Unsent)
 
 			it := f.sweepOne(to("mistyped"), "")
-			if _, err := f.Quarantine(t.Context(), []Hold{{Ref: it.Ref(), Cause: Cause{Code: "meter_unknown"}, First: true}}); err != nil {
+			if _, err := f.Quarantine(t.Context(), []Hold{{Ref: it.Ref(), Code: "meter_unknown", First: true}}); err != nil {
 				t.Fatal(err)
 			}
 			if err := f.Requeue(t.Context(), it.ID, "1", operator); err != nil {

@@ -144,7 +144,7 @@ func TestDocumentedRoles(t *testing.T) {
 	const columns = `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES `
 	db.Exec(t, columns+`('t', 'there', 'test', '1', '{}')`)
 	const (
-		enqueue  = `SELECT weir.enqueue('t', 'new', 'test', '1', '{}')`
+		enqueue  = `SELECT weir.enqueue('t', 'new', 'test', '1', '{}', exporter => 'events')`
 		claims   = `UPDATE weir.deliveries SET state = 'leased', from_state = state, lease_owner = 'w', lease_expires_at = now(), lease_token = lease_token + 1`
 		retains  = `WITH d AS (DELETE FROM weir.deliveries) DELETE FROM weir.outbox`
 		looks    = `SELECT payload FROM weir.items; SELECT count(*) FROM weir.checkpoints; SELECT count(*) FROM weir.operations`
@@ -291,7 +291,7 @@ func TestProducersKeepTheirGrants(t *testing.T) {
 	if pg := as(t, db, producer, outbox("id = 7")); pg == nil || pg.Code != "42501" {
 		t.Errorf("want id to be out of reach, got %v", pg)
 	}
-	if pg := as(t, db, producer, `SELECT weir.enqueue('t', 'before', 'test', '1', '{"value": 1}')`); pg == nil || pg.Code != "WE001" {
+	if pg := as(t, db, producer, `SELECT weir.enqueue('t', 'before', 'test', '1', '{"value": 1}', quarantine_reason => 'unchecked')`); pg == nil || pg.Code != "WE001" {
 		t.Errorf("want what was there before to stand, got %v", pg)
 	}
 }

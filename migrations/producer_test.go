@@ -127,7 +127,7 @@ func run(t *testing.T, statements ...string) func(pgx.Tx) error {
 
 func TestEnqueueFunction(t *testing.T) {
 	db := pgtest.Migrated(t)
-	const enqueue = `SELECT weir.enqueue('t', $1, 'test', '1', $2)`
+	const enqueue = `SELECT weir.enqueue('t', $1, 'test', '1', $2, exporter => 'events')`
 	first := one[int64](t, db, enqueue, "a", `{"value": "1", "meter": "m"}`)
 	other := one[int64](t, db, enqueue, "b", `{"value": "1"}`)
 	again := one[int64](t, db, enqueue, "a", `{"meter":"m","value":"1"}`)

@@ -44,13 +44,13 @@ func TestChangesArriveInTheirOrder(t *testing.T) {
 func TestRollbacks(t *testing.T) {
 	r := setUp(t).start().streaming()
 	r.exec(`DO $$ BEGIN
-	    PERFORM weir.enqueue('t', 'kept-1', 'test', 'v1', '{}');
+	    INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'kept-1', 'test', 'v1', '{}');
 	    BEGIN
-	        PERFORM weir.enqueue('t', 'dropped', 'test', 'v1', '{}');
+	        INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'dropped', 'test', 'v1', '{}');
 	        RAISE EXCEPTION 'undo';
 	    EXCEPTION WHEN OTHERS THEN NULL;
 	    END;
-	    PERFORM weir.enqueue('t', 'kept-2', 'test', 'v1', '{}');
+	    INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'kept-2', 'test', 'v1', '{}');
 	END $$`)
 	conn, err := r.pool.Acquire(t.Context())
 	if err != nil {
@@ -58,9 +58,9 @@ func TestRollbacks(t *testing.T) {
 	}
 	defer conn.Release()
 	for _, sql := range []string{
-		`BEGIN`, `SELECT weir.enqueue('t', 'rolled back', 'test', 'v1', '{}')`, `ROLLBACK`,
-		`BEGIN`, `SAVEPOINT s`, `SELECT weir.enqueue('t', 'in a savepoint', 'test', 'v1', '{}')`, `ROLLBACK TO s`,
-		`SELECT weir.enqueue('t', 'kept-3', 'test', 'v1', '{}')`, `COMMIT`,
+		`BEGIN`, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'rolled back', 'test', 'v1', '{}')`, `ROLLBACK`,
+		`BEGIN`, `SAVEPOINT s`, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'in a savepoint', 'test', 'v1', '{}')`, `ROLLBACK TO s`,
+		`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'kept-3', 'test', 'v1', '{}')`, `COMMIT`,
 	} {
 		if _, err := conn.Exec(t.Context(), sql); err != nil {
 			t.Fatal(err)

@@ -30,8 +30,8 @@ func withStripe(t *testing.T, c *cli, cfg sandbox.Config) *sandbox.Sandbox {
 // enqueueUsage commits an item with the payload's own part.
 func enqueueUsage(t *testing.T, db *pgtest.DB, ref, rest string) {
 	t.Helper()
-	db.Exec(t, `SELECT weir.enqueue('t', $1, 'test', '1', jsonb_build_object('customer', 'cus_1', 'value', 1, 'timestamp',
-		extract(epoch FROM now())::bigint) || $2::jsonb)`, ref, rest)
+	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', $1, 'test', '1', jsonb_build_object('customer', 'cus_1', 'value', 1, 'timestamp',
+		extract(epoch FROM now())::bigint) || $2::jsonb) ON CONFLICT DO NOTHING`, ref, rest)
 }
 
 // states lists the items' states and reasons, by subject_ref.

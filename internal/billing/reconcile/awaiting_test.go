@@ -16,7 +16,7 @@ func TestLateCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer producer.Rollback(t.Context())
-	if _, err := producer.Exec(t.Context(), `SELECT weir.enqueue('tenant', 'slow', 'test', '1', '{}')`); err != nil {
+	if _, err := producer.Exec(t.Context(), `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('tenant', 'slow', 'test', '1', '{}')`); err != nil {
 		t.Fatal(err)
 	}
 	items := r.claim(r.enqueue(tokens("5")))

@@ -34,7 +34,7 @@ func (f *fixture) must(err error) {
 
 func (f *fixture) enqueue(ref string) int64 {
 	f.Helper()
-	id, err := fetch.Value[int64](f.Context(), f.pool, "enqueue", `SELECT weir.enqueue('tenant', $1, 'test', '1', '{"value": 1}')`, ref)
+	id, err := fetch.Value[int64](f.Context(), f.pool, "enqueue", `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('tenant', $1, 'test', '1', '{"value": 1}') RETURNING id`, ref)
 	f.must(err)
 	return id
 }

@@ -21,7 +21,7 @@ func TestLockedRowsAreSoughtOnlyForTheirHolders(t *testing.T) {
 		}
 	}
 	pool := pgtest.Migrated(t).Pool()
-	id, err := fetch.Value[int64](ctx, pool, "enqueue", `SELECT weir.enqueue('tenant', 'a', 'test', '1', '{"value": 1}')`)
+	id, err := fetch.Value[int64](ctx, pool, "enqueue", `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('tenant', 'a', 'test', '1', '{"value": 1}') RETURNING id`)
 	must(err)
 	tx, err := pool.Begin(ctx)
 	must(err)

@@ -105,8 +105,8 @@ func TestBadRowsWaitAlone(t *testing.T) {
 	w := subscribed(t)
 	w.exec(mapping(`id AS key, jsonb_build_object('share', 10 / labels) AS payload FROM public.orders`))
 	w.exec(`INSERT INTO public.orders (account, labels) VALUES ('a', 1), ('a', 0), ('a', 1), ('', 1), ('a ', 1), ('a', 1), ('a', 1), ('a', 1)`)
-	w.exec(`SELECT weir.enqueue('a', 'order:7', 'test', '1', '{"share": 3}')`)
-	rival := w.open(`SELECT weir.enqueue('a', 'order:8', 'test', '1', '{"share": 10}')`)
+	w.exec(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('a', 'order:7', 'test', '1', '{"share": 3}')`)
+	rival := w.open(`INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('a', 'order:8', 'test', '1', '{"share": 10}')`)
 	done := w.cut()
 	want := []Row{{"3", "division by zero"}, {"5", "tenant_key"}, {"6", "ends with a space"}, {"7", "another payload"}, {"8", "lock timeout"}}
 	fits := func(got, want Row) bool { return got.Key == want.Key && strings.Contains(got.Error, want.Error) }
