@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"testing"
 	"time"
@@ -58,9 +59,7 @@ func openPool(ctx context.Context, url, name string) (*pgxpool.Pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, value := range machine.SessionParameters() {
-		config.ConnConfig.RuntimeParams[name] = value
-	}
+	maps.Copy(config.ConnConfig.RuntimeParams, machine.SessionParameters())
 	config.ConnConfig.RuntimeParams["application_name"] = name
 	config.MaxConns = 16
 	return pgxpool.NewWithConfig(ctx, config)

@@ -149,7 +149,7 @@ func (a *actor) deliver(ctx context.Context, tx pgx.Tx) error {
 		case 5:
 			_, err = s.Reject(ctx, []machine.Failure{{Ref: it.Ref(), Cause: cause}})
 		case 6:
-			_, err = s.Quarantine(ctx, []machine.Hold{{Ref: it.Ref(), Cause: machine.Cause{Code: "wrong_mode"}}})
+			_, err = s.Quarantine(ctx, []machine.Hold{{Ref: it.Ref(), Code: "wrong_mode"}})
 		}
 		if err != nil {
 			return err

@@ -115,7 +115,7 @@ func TestRecoveredItemsAreInDoubt(t *testing.T) {
 			}
 		}
 		item := claim()
-		must(store.Doubt(ctx, []Failure{{Ref: item.Ref(), Cause: Cause{Code: "timeout"}}}))
+		must(store.Doubt(ctx, []Failure{{Ref: item.Ref(), Code: "timeout"}}))
 		check(tt.hoursAgo == 6)
 		must(NewStore(f.pool, DefaultPolicy()).RecoverAll(ctx, []Recovery{{item.Ref(), item.Identity, tt.to, tt.why}}, Operator{"ada", "checked"}))
 		if tt.to == Pending {

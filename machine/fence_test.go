@@ -14,19 +14,19 @@ func settles() map[Event]func(ctx context.Context, f *fixture, claim Ref) (int, 
 			return len(ids), err
 		},
 		Retry: func(ctx context.Context, f *fixture, claim Ref) (int, error) {
-			left, err := f.Retry(ctx, []Postponement{{Ref: claim, Cause: Cause{Code: "stale"}, Cost: Unsent, First: true}})
+			left, err := f.Retry(ctx, []Postponement{{Ref: claim, Code: "stale", Cost: Unsent, First: true}})
 			return len(left), err
 		},
 		Doubt: func(ctx context.Context, f *fixture, claim Ref) (int, error) {
-			ids, err := f.Doubt(ctx, []Failure{{Ref: claim, Cause: Cause{Code: "stale"}}})
+			ids, err := f.Doubt(ctx, []Failure{{Ref: claim, Code: "stale"}})
 			return len(ids), err
 		},
 		Reject: func(ctx context.Context, f *fixture, claim Ref) (int, error) {
-			ids, err := f.Reject(ctx, []Failure{{Ref: claim, Cause: Cause{Code: "stale"}}})
+			ids, err := f.Reject(ctx, []Failure{{Ref: claim, Code: "stale"}})
 			return len(ids), err
 		},
 		Quarantine: func(ctx context.Context, f *fixture, claim Ref) (int, error) {
-			ids, err := f.Quarantine(ctx, []Hold{{Ref: claim, Cause: Cause{Code: "stale"}, First: true}})
+			ids, err := f.Quarantine(ctx, []Hold{{Ref: claim, Code: "stale", First: true}})
 			return len(ids), err
 		},
 	}
@@ -59,17 +59,17 @@ func TestStaleSettleWritesNothing(t *testing.T) {
 		},
 		"postponed and claimed again": func(f *fixture) (stale, real Ref) {
 			stale = f.stand(Leased)
-			f.postpone(stale, Postponement{Cause: Cause{Code: "c"}})
+			f.postpone(stale, Postponement{Code: "c"})
 			return stale, f.claimed(stale.ID).Ref()
 		},
 		"undone and claimed again": func(f *fixture) (stale, real Ref) {
 			stale = f.stand(Leased)
-			f.postpone(stale, Postponement{Cause: Cause{Code: "c"}, Cost: Unsent, First: true})
+			f.postpone(stale, Postponement{Code: "c", Cost: Unsent, First: true})
 			return stale, f.claimed(stale.ID).Ref()
 		},
 		"postponed": func(f *fixture) (stale, real Ref) {
 			stale = f.stand(Leased)
-			f.postpone(stale, Postponement{Cause: Cause{Code: "c"}})
+			f.postpone(stale, Postponement{Code: "c"})
 			return stale, stale
 		},
 		"recovered and claimed again": func(f *fixture) (stale, real Ref) {

@@ -20,7 +20,7 @@ func TestQuarantineFreesOnlyAnUnusedStream(t *testing.T) {
 		if err != nil || len(items) != 1 || items[0].Route != tt.route {
 			t.Fatalf("%s: claimed %+v: %v", name, items, err)
 		}
-		if _, err := f.Quarantine(t.Context(), []Hold{{Ref: f.ref(id), Cause: Cause{Code: "c"}, First: tt.neverSent}}); err != nil {
+		if _, err := f.Quarantine(t.Context(), []Hold{{Ref: f.ref(id), Code: "c", First: tt.neverSent}}); err != nil {
 			t.Fatal(err)
 		}
 		var streamed *bool

@@ -43,9 +43,9 @@ func (f *fixture) settle(state State, claim Ref) {
 			_, err = f.Confirm(ctx, []Ref{claim})
 		}
 	case Uncertain:
-		_, err = f.Doubt(ctx, []Failure{{Ref: claim, Cause: Cause{Code: "timeout"}}})
+		_, err = f.Doubt(ctx, []Failure{{Ref: claim, Code: "timeout"}})
 	case Rejected:
-		_, err = f.Reject(ctx, []Failure{{Ref: claim, Cause: Cause{Code: "no_such_customer"}}})
+		_, err = f.Reject(ctx, []Failure{{Ref: claim, Code: "no_such_customer"}})
 	default:
 		f.Fatalf("settle: no way to %s", state)
 	}
@@ -65,7 +65,7 @@ func claimedOne(items []Item, err error) (bool, error) { return len(items) == 1,
 func one(ids []int64, err error) (bool, error)         { return len(ids) == 1, err }
 func person(err error) (bool, error)                   { return err == nil, err }
 
-func failure(item Ref) []Failure { return []Failure{{Ref: item, Cause: Cause{Code: "c"}}} }
+func failure(item Ref) []Failure { return []Failure{{Ref: item, Code: "c"}} }
 
 // deeds are all the store's transitions. Those with an expected state get the one in which they work.
 func deeds() []deed {
@@ -91,7 +91,7 @@ func deeds() []deed {
 			return one(f.Accept(ctx, []Acceptance{{Ref: item}}))
 		}},
 		{Retry, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
-			left, err := f.Retry(ctx, []Postponement{{Ref: item, Cause: Cause{Code: "c"}}})
+			left, err := f.Retry(ctx, []Postponement{{Ref: item, Code: "c"}})
 			return len(left) == 1, err
 		}},
 		{Doubt, func(ctx context.Context, f *fixture, item Ref) (bool, error) { return one(f.Doubt(ctx, failure(item))) }},
@@ -99,13 +99,13 @@ func deeds() []deed {
 			return one(f.Reject(ctx, failure(item)))
 		}},
 		{Quarantine, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
-			return one(f.Quarantine(ctx, []Hold{{Ref: item, Cause: Cause{Code: "c"}}}))
+			return one(f.Quarantine(ctx, []Hold{{Ref: item, Code: "c"}}))
 		}},
 		{Confirm, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
 			return one(f.Confirm(ctx, []Ref{item}))
 		}},
 		{Report, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
-			return one(f.Report(ctx, toStripe, []Refusal{{Identity: f.identity(item.ID), Cause: Cause{Code: "c"}}}))
+			return one(f.Report(ctx, toStripe, []Refusal{{Identity: f.identity(item.ID), Code: "c"}}))
 		}},
 		recovery(RecoverAccept),
 		recovery(RecoverRetry),
@@ -140,7 +140,7 @@ func deeds() []deed {
 			return one(f.Clear(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour)}))
 		}},
 		{Distrust, func(ctx context.Context, f *fixture, item Ref) (bool, error) {
-			return one(f.Distrust(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour), Exposed: time.Now(), Cause: Cause{Code: "c"}}))
+			return one(f.Distrust(ctx, Finding{IDs: []int64{item.ID}, At: time.Now().Add(time.Hour), Exposed: time.Now(), Code: "c"}))
 		}},
 	}
 }
@@ -214,7 +214,7 @@ func TestClaimWaits(t *testing.T) {
 	stripe := Claimer{Exporter: "stripe", Owner: "w2"}
 	leased := f.stand(Leased)
 	later := f.claimed(f.enqueue("later"))
-	if _, err := f.Retry(t.Context(), []Postponement{{Ref: later.Ref(), Cause: Cause{Code: "c"}, Delay: 10 * time.Minute}}); err != nil {
+	if _, err := f.Retry(t.Context(), []Postponement{{Ref: later.Ref(), Code: "c", Delay: 10 * time.Minute}}); err != nil {
 		t.Fatal(err)
 	}
 	ids := []int64{leased.ID, later.ID}
@@ -240,13 +240,12 @@ func TestPeoplesErrors(t *testing.T) {
 	ctx := t.Context()
 	item := f.stand(Uncertain)
 	held := f.stand(Quarantined)
-	var refused *TransitionError
 	for name, err := range map[string]error{
 		"recover by another event":     f.Recover(ctx, item, Accept, operator),
 		"abandon what can't be":        f.Abandon(ctx, item.ID, Uncertain, operator),
 		"abandon what isn't there yet": f.Abandon(ctx, item.ID, None, operator),
 	} {
-		if !errors.As(err, &refused) {
+		if _, ok := errors.AsType[*TransitionError](err); !ok {
 			t.Errorf("%s: want a *TransitionError, got %v", name, err)
 		}
 	}

@@ -42,8 +42,8 @@ func (f *fixture) takes(order Order, prepare func(ids map[string]int64), names [
 			slices.SortFunc(items, func(a, b Item) int { return cmp.Compare(a.ID, b.ID) })
 		} else {
 			var all []int64
-			for i := len(names) - 1; i >= 0; i-- { // in no order
-				all = append(all, ids[names[i]])
+			for _, name := range slices.Backward(names) { // in no order
+				all = append(all, ids[name])
 			}
 			items, err = f.Claim(f.Context(), lane, all)
 		}

@@ -19,7 +19,7 @@ func TestOriginal(t *testing.T) {
 		t.Fatalf("leased: got %+v, %v", got, err)
 	}
 	// The first attempt gets no response; a later one is accepted.
-	if _, err := f.Retry(t.Context(), []Postponement{{Ref: it.Ref(), Cause: Cause{Code: "timeout"}}}); err != nil {
+	if _, err := f.Retry(t.Context(), []Postponement{{Ref: it.Ref(), Code: "timeout"}}); err != nil {
 		t.Fatal(err)
 	}
 	f.pass(id, 20*time.Hour)

@@ -42,7 +42,7 @@ func TestPeopleMoveWhatTheySaw(t *testing.T) {
 func TestHeldKeepsItsHorizon(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	item := f.claimed(f.enqueue("a"))
-	if _, err := f.Retry(t.Context(), []Postponement{{Ref: item.Ref(), Cause: Cause{Code: "timeout"}}}); err != nil {
+	if _, err := f.Retry(t.Context(), []Postponement{{Ref: item.Ref(), Code: "timeout"}}); err != nil {
 		t.Fatal(err)
 	}
 	saw := []Version{{item.Ref(), f.identity(item.ID)}}

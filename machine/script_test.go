@@ -130,7 +130,7 @@ func (s *script) settle(event string, item Item, word, cost string) (string, err
 	if err != nil {
 		return "", err
 	}
-	p := Postponement{Ref: item.Ref(), Cause: Cause{Code: "http_503"}, Delay: delay, First: item.FirstAttempt}
+	p := Postponement{Ref: item.Ref(), Code: "http_503", Delay: delay, First: item.FirstAttempt}
 	p.Cost = map[string]Cost{"": Counted, "waived": Waived, "unsent": Unsent}[cost]
 	left, err := s.Retry(ctx, []Postponement{p})
 	if err != nil || len(left) == 0 {

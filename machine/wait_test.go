@@ -9,7 +9,7 @@ import (
 func (f *fixture) waiting(ref string, w Wait, delay time.Duration) int64 {
 	f.Helper()
 	id := f.enqueue(ref)
-	p := Postponement{Cause: Cause{Code: "some_words"}, Delay: delay, Cost: Unsent, Wait: w}
+	p := Postponement{Code: "some_words", Delay: delay, Cost: Unsent, Wait: w}
 	if got := f.postpone(f.claimed(id).Ref(), p); got.State != Pending {
 		f.Fatalf("the item is %s", got.State)
 	}
@@ -65,17 +65,17 @@ func TestItemThatBecomesPendingLosesItsWait(t *testing.T) {
 	f.wantWait(hurried, Wait{}, true)
 
 	failed := f.waiting("failed", Wait{Reason: "earlier_level"}, 0)
-	f.postpone(f.claimed(failed).Ref(), Postponement{Cause: Cause{Code: "timeout"}})
+	f.postpone(f.claimed(failed).Ref(), Postponement{Code: "timeout"})
 	f.wantWait(failed, Wait{}, true)
 
 	requeued := f.waiting("requeued", Wait{Reason: "original_open"}, 0)
-	check(f.Quarantine(ctx, []Hold{{Ref: f.claimed(requeued).Ref(), Cause: Cause{Code: "original_ineligible"}}}))
+	check(f.Quarantine(ctx, []Hold{{Ref: f.claimed(requeued).Ref(), Code: "original_ineligible"}}))
 	check(nil, f.Requeue(ctx, requeued, "1", operator))
 	f.wantWait(requeued, Wait{}, true)
 
 	recovered := f.waiting("recovered", forAHold, Indefinitely)
 	now := time.Now()
-	check(f.Distrust(ctx, Finding{IDs: []int64{recovered}, At: now.Add(time.Second), Exposed: now, Cause: Cause{Code: CodeUnverified}}))
+	check(f.Distrust(ctx, Finding{IDs: []int64{recovered}, At: now.Add(time.Second), Exposed: now, Code: CodeUnverified}))
 	check(nil, f.Recover(ctx, f.ref(recovered), RecoverRetry, operator))
 	f.wantWait(recovered, Wait{}, true)
 }

@@ -67,7 +67,7 @@ func Excess(ctx context.Context, db Queryer) (excess []Privilege, err error) {
 	granted := map[string][]string{} // by object and documented role
 	for line := range strings.Lines(documented) {
 		object, roles, _ := strings.Cut(strings.TrimSpace(line), ":")
-		for _, grant := range strings.Fields(roles) {
+		for grant := range strings.FieldsSeq(roles) {
 			role, may, _ := strings.Cut(grant, "=")
 			granted[object+":"+role] = strings.Split(may, "+")
 		}

@@ -3,6 +3,7 @@ package relay
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -200,9 +201,7 @@ func traced(t *testing.T, url string, e exporter.Exporter, change func(*Config))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, value := range machine.SessionParameters() {
-		config.ConnConfig.RuntimeParams[name] = value
-	}
+	maps.Copy(config.ConnConfig.RuntimeParams, machine.SessionParameters())
 	count := &tracer{}
 	config.ConnConfig.Tracer = count
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)

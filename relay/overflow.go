@@ -116,7 +116,7 @@ func (o *overflow) take(ctx context.Context, items []machine.Item, on lease) (ot
 	}
 	for i := range items {
 		if isStreamed(items[i]) {
-			o.waiting = append(o.waiting, streamedItem{claimedItem: claimedItem{lease: on, item: items[i]}, ctx: ctx})
+			o.waiting = append(o.waiting, streamedItem{lease: on, item: items[i], ctx: ctx})
 		}
 	}
 	open := o.open

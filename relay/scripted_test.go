@@ -97,7 +97,7 @@ func items(tenants ...string) []machine.Item {
 }
 
 func claimOf(items []machine.Item) claimed {
-	return claimed{items: items, lease: lease{began: time.Now(), until: time.Now().Add(machine.DefaultPolicy().Lease)}}
+	return claimed{items: items, began: time.Now(), until: time.Now().Add(machine.DefaultPolicy().Lease)}
 }
 
 // trip opens a lane's breaker.

@@ -23,7 +23,7 @@ type limitedAccount struct {
 }
 
 func newLimitedAccount(mode string) *limitedAccount {
-	a := &limitedAccount{scoped: scoped{provider: newProvider(), mode: mode}}
+	a := &limitedAccount{provider: newProvider(), mode: mode}
 	a.limits.Timeout = 30 * time.Second
 	a.limits.Batch = 1
 	return a

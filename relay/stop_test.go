@@ -187,7 +187,7 @@ func TestStopAtAnyMoment(t *testing.T) {
 	pgtest.Eventually(t, patience, func() error {
 		buf := make([]byte, 1<<20)
 		stacks := string(buf[:runtime.Stack(buf, true)])
-		for _, g := range strings.Split(stacks, "\n\n") {
+		for g := range strings.SplitSeq(stacks, "\n\n") {
 			if strings.Contains(g, "weir/relay.(*") && !strings.Contains(g, "testing.tRunner") ||
 				strings.Contains(g, "weir/replication.(*") || strings.Contains(g, "weir/checkpoint.(*") {
 				return fmt.Errorf("still running:\n%s", g)

@@ -249,7 +249,7 @@ func (c apache) setQuota(t *testing.T, change kmsg.AlterClientQuotasRequestEntry
 	t.Helper()
 	alter := kmsg.NewPtrAlterClientQuotasRequest()
 	alter.Entries = []kmsg.AlterClientQuotasRequestEntry{{
-		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "client-id", Name: kmsg.StringPtr("weir")}},
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "client-id", Name: new("weir")}},
 		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{change},
 	}}
 	altered, err := alter.RequestWith(t.Context(), c.Client(t))

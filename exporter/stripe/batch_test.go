@@ -24,8 +24,8 @@ func FuzzEncode(f *testing.F) {
 	f.Add("", "\x00\x7f", "b", "\xff")
 	f.Fuzz(func(t *testing.T, meter, customer, key, value string) {
 		item := newItem("fuzz")
-		e := &payload.Event{Meter: meter, Keys: payload.MeterConfig{CustomerKey: "who", ValueKey: "n"}, Usage: payload.Usage{
-			Customer: customer, Value: "1.5", Timestamp: 1772359200, Dimensions: map[string]string{"x" + key: value, "y": "z"}}}
+		e := &payload.Event{Meter: meter, Keys: payload.MeterConfig{CustomerKey: "who", ValueKey: "n"},
+			Customer: customer, Value: "1.5", Timestamp: 1772359200, Dimensions: map[string]string{"x" + key: value, "y": "z"}}
 		batch := []member{{item: &item, event: e}, {item: &item, event: e}}
 		body := encode(batch)
 		if again := encode(batch); string(again) != string(body) {

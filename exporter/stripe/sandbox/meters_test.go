@@ -97,9 +97,9 @@ func TestMeterList(t *testing.T) {
 	}{
 		{"all, in pages of ten", stripe.BillingMeterListParams{}, "yxwvutsrqponmlkjihgfedcba"},
 		{"active", stripe.BillingMeterListParams{Status: stripe.String("active")}, "yxwvtsrqonmljihgedcb"},
-		{"inactive, in pages of two", stripe.BillingMeterListParams{Status: stripe.String("inactive"), ListParams: stripe.ListParams{Limit: stripe.Int64(2)}}, "upkfa"},
-		{"after one", stripe.BillingMeterListParams{ListParams: stripe.ListParams{StartingAfter: stripe.String("mtr_test_c")}}, "ba"},
-		{"before one", stripe.BillingMeterListParams{ListParams: stripe.ListParams{EndingBefore: stripe.String("mtr_test_w"), Single: true}}, "xy"}, // the SDK turns pages that go backwards around
+		{"inactive, in pages of two", stripe.BillingMeterListParams{Status: stripe.String("inactive"), Limit: stripe.Int64(2)}, "upkfa"},
+		{"after one", stripe.BillingMeterListParams{StartingAfter: stripe.String("mtr_test_c")}, "ba"},
+		{"before one", stripe.BillingMeterListParams{EndingBefore: stripe.String("mtr_test_w"), Single: true}, "xy"}, // the SDK turns pages that go backwards around
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			got := ""
@@ -115,7 +115,7 @@ func TestMeterList(t *testing.T) {
 		})
 	}
 	for _, limit := range []int64{0, 101} {
-		for _, err := range sc.V1BillingMeters.List(t.Context(), &stripe.BillingMeterListParams{ListParams: stripe.ListParams{Limit: &limit}}) {
+		for _, err := range sc.V1BillingMeters.List(t.Context(), &stripe.BillingMeterListParams{Limit: &limit}) {
 			if refusal(t, err).Param != "limit" {
 				t.Errorf("limit %d: %v", limit, err)
 			}

@@ -14,13 +14,13 @@ func summaries(t *testing.T, sc *stripe.Client, meter, customer string, from, to
 	t.Helper()
 	params := &stripe.BillingMeterEventSummaryListParams{
 		ID: stripe.String(meter), Customer: stripe.String(customer),
-		StartTime: stripe.Int64(from.Unix()), EndTime: stripe.Int64(to.Unix()),
+		StartTime: new(from.Unix()), EndTime: new(to.Unix()),
 	}
 	if window != "" {
 		params.ValueGroupingWindow = stripe.String(window)
 	}
 	if limit != 0 {
-		params.Limit = stripe.Int64(limit)
+		params.Limit = new(limit)
 	}
 	var out []string
 	for s, err := range sc.V1BillingMeterEventSummaries.List(t.Context(), params) {
@@ -48,7 +48,7 @@ func TestSummaries(t *testing.T) {
 		for _, m := range meters {
 			_, err := sc.V1BillingMeterEvents.Create(t.Context(), &stripe.BillingMeterEventCreateParams{
 				EventName: stripe.String(m.EventName), Identifier: stripe.String(fmt.Sprint(m.EventName, i)),
-				Payload: map[string]string{"stripe_customer_id": "cus_1", "value": e.value}, Timestamp: stripe.Int64(noon.Add(-e.before).Unix()),
+				Payload: map[string]string{"stripe_customer_id": "cus_1", "value": e.value}, Timestamp: new(noon.Add(-e.before).Unix()),
 			})
 			if err != nil {
 				t.Fatal(err)

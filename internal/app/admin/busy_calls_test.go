@@ -33,7 +33,7 @@ func TestAdviceOnBusyCalls(t *testing.T) {
 	} {
 		r := &report{Sent: 32, InFlight: 32, Calls: 31.5, Window: 32, Concurrency: 32, Batch: 1}
 		l := &Lane{
-			Backlog:   monitor.Backlog{Lane: "hooks", Since: new(now.Add(-time.Minute))},
+			Lane: "hooks", Since: new(now.Add(-time.Minute)),
 			Settings:  home.Lane{Type: "webhook"},
 			States:    map[machine.State]int64{machine.Pending: 7000},
 			Committed: new(150.0),
@@ -41,7 +41,7 @@ func TestAdviceOnBusyCalls(t *testing.T) {
 			Relays:    []LaneRelay{{Report: r}},
 		}
 		c.change(l, r)
-		f := &Flow{Fleet: monitor.Fleet{Now: now}, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
+		f := &Flow{Now: now, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
 		f.Slot.Active = true
 		f.add(l)
 		value := ""

@@ -32,14 +32,14 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 	} {
 		report := &monitor.LaneReport{Sent: 10, InFlight: 4, Batch: 1, Rate: 950}
 		l := &Lane{
-			Backlog:  monitor.Backlog{Lane: "eu", Since: new(now.Add(-time.Minute))},
+			Lane: "eu", Since: new(now.Add(-time.Minute)),
 			Settings: home.Lane{Type: "stripe"},
 			States:   map[machine.State]int64{machine.Pending: 2000},
 			Sent:     &report.Sent,
 			Relays:   []LaneRelay{{Report: report}},
 		}
 		c.change(l, report)
-		f := &Flow{Fleet: monitor.Fleet{Now: now}, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
+		f := &Flow{Now: now, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
 		f.Slot.Active = true
 		f.add(l)
 		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "take Stripe's stream")

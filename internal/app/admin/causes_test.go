@@ -62,7 +62,7 @@ func TestCauseOfAPause(t *testing.T) {
 		{schedule.RateLimited, "full: maximum bytes exceeded", nil, ""},
 	} {
 		pause := &relay.Pause{Since: now, Causes: []relay.FailedCall{{Cause: "timeout"}}, Latest: []relay.FailedCall{{Cause: tt.cause}}}
-		f, l := &Flow{Fleet: monitor.Fleet{Now: now}}, &Lane{Backlog: monitor.Backlog{Lane: "q", Since: tt.since}}
+		f, l := &Flow{Now: now}, &Lane{Lane: "q", Since: tt.since}
 		l.join(&monitor.Relay{Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"q": {Paused: tt.paused, Pause: pause}}}})
 		l.Settings = home.Lane{Type: "rabbitmq"}
 		f.add(l)

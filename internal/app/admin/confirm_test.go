@@ -122,7 +122,7 @@ func (d *desk) fail(id int64, settle func(*machine.Store, context.Context, []mac
 	s := machine.NewStore(d, d.Settings.Policy)
 	items, err := s.Claim(d.t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{id})
 	d.must(err)
-	_, err = settle(s, d.t.Context(), []machine.Failure{{Ref: items[0].Ref(), Cause: machine.Cause{Code: "horizon reached", Detail: "a: b"}}})
+	_, err = settle(s, d.t.Context(), []machine.Failure{{Ref: items[0].Ref(), Code: "horizon reached", Detail: "a: b"}})
 	d.must(err)
 }
 
@@ -238,7 +238,7 @@ func TestWordAloneKeepsTheHorizon(t *testing.T) {
 		items, err := s.Claim(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{id})
 		d.must(err)
 		d.is(items[0].PastHorizon, pastHorizon)
-		_, err = s.Doubt(t.Context(), []machine.Failure{{Ref: items[0].Ref(), Cause: machine.Cause{Code: "timeout"}}})
+		_, err = s.Doubt(t.Context(), []machine.Failure{{Ref: items[0].Ref(), Code: "timeout"}})
 		d.must(err)
 	}
 	claim(1, "false")

@@ -37,7 +37,7 @@ func TestItemsThatWaitNeedAPerson(t *testing.T) {
 		if c.paused {
 			report.Paused, report.Pause = schedule.Unreachable, &relay.Pause{Since: since}
 		}
-		f, l := &Flow{Fleet: monitor.Fleet{Now: now}}, &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
+		f, l := &Flow{Now: now}, &Lane{Lane: "eu", Since: &since}
 		f.Relays = []monitor.Relay{{Gone: c.gone, Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}}}
 		l.join(&f.Relays[0])
 		f.add(l)

@@ -15,8 +15,8 @@ func TestForbiddenTopicNeedsAPerson(t *testing.T) {
 	since := now.Add(-61 * time.Second)
 	failing := schedule.Isolated{Since: since, Code: "topic_authorization_failed", Detail: "topic to.read: not authorized"}
 	report := monitor.LaneReport{Isolated: 1, Longest: []schedule.Isolated{failing}, LastSuccess: &now}
-	f := &Flow{Fleet: monitor.Fleet{Now: now}}
-	l := &Lane{Backlog: monitor.Backlog{Lane: "eu", Since: &since}}
+	f := &Flow{Now: now}
+	l := &Lane{Lane: "eu", Since: &since}
 	l.join(&monitor.Relay{Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
 	f.add(l)
 	title := (&Overview{Flow: f, Needs: standstills(f)}).Needed()

@@ -85,7 +85,7 @@ func (d *draft) add(r *machine.Record, result Result) {
 			result.Why = machine.RiskAccepted // Confirm insists on that
 		}
 	}
-	d.shown = append(d.shown, action.Shown{From: r.State, Recovery: machine.Recovery{Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why}})
+	d.shown = append(d.shown, action.Shown{From: r.State, Ref: v.Ref, Identity: v.Identity, To: result.To, Why: result.Why})
 	m := entry(&d.Moves, d.moves, Move{Lane: r.Exporter, From: r.State, To: result.To, Meter: u.Meter})
 	m.Items, m.Value = m.Items+1, m.Value.Add(u.Value)
 	unread := 0

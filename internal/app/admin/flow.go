@@ -108,7 +108,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 	}
 	all := map[string]*Lane{}
 	lane := func(name string) *Lane {
-		all[name] = cmp.Or(all[name], &Lane{Backlog: monitor.Backlog{Lane: name}})
+		all[name] = cmp.Or(all[name], &Lane{Lane: name})
 		return all[name]
 	}
 	for name, states := range counted.Counts.Nested() {
@@ -116,10 +116,10 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).States = states
 		}
 	}
-	var started string
+	var started strings.Builder
 	for i := range f.Relays {
 		r := &f.Relays[i]
-		started += fmt.Sprintln(r.StartedAt.UnixMicro())
+		started.WriteString(fmt.Sprintln(r.StartedAt.UnixMicro()))
 		// An idle relay that was killed would go unnoticed for longer.
 		if r.Streamed && !r.Silent && f.Slot.Exists && !f.Slot.Active {
 			r.Report, r.Gone = nil, true
@@ -128,7 +128,7 @@ func (db *Database) Flow(ctx context.Context) (f *Flow, err error) {
 			lane(name).join(r)
 		}
 	}
-	f.types = db.recentLaneTypes(ctx, started)
+	f.types = db.recentLaneTypes(ctx, started.String())
 	if len(f.Relays) == 0 {
 		for name := range db.Settings.Lanes {
 			if f.types[name].Known() { // not the default, if the database knows other lanes

@@ -65,8 +65,8 @@ func TestPauseStandsForItsEffects(t *testing.T) {
 		"an outage without items": {schedule.Unreachable, nil, "account.credentials_refused paused.lane periods.failing periods.failing unverified.sums"},
 	} {
 		report := &monitor.LaneReport{Paused: tt.paused, Pause: &relay.Pause{Since: now}, Verifying: &reconcile.Verifying{Error: "no"}}
-		lane := &Lane{Backlog: monitor.Backlog{Lane: "stripe", Since: tt.waiting}, Paused: report, Relays: []LaneRelay{{Report: report}}}
-		f := &Flow{Fleet: monitor.Fleet{Now: now, Relays: []monitor.Relay{{}}}, Lanes: []*Lane{lane}}
+		lane := &Lane{Lane: "stripe", Since: tt.waiting, Paused: report, Relays: []LaneRelay{{Report: report}}}
+		f := &Flow{Now: now, Relays: []monitor.Relay{{}}, Lanes: []*Lane{lane}}
 		got := codesOfNeeds(needsOf(f, &monitor.Safety{Problems: effects}, &Waiting{}, nil))
 		if strings.Join(got, " ") != tt.want {
 			t.Errorf("%s: the problems are %v, want %s", name, got, tt.want)

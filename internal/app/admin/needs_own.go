@@ -21,7 +21,7 @@ func WithOwn(known []problem.Case, s relay.Status, outdated bool) []problem.Case
 	if s.Home.Away {
 		self.Report.Away = s.Home.String()
 	}
-	own := troubles(&Flow{Fleet: monitor.Fleet{Now: time.Now(), Relays: []monitor.Relay{self}}})
+	own := troubles(&Flow{Now: time.Now(), Relays: []monitor.Relay{self}})
 	if outdated {
 		own = append(own, laneAlarms(s)...)
 	}

@@ -18,7 +18,7 @@ import (
 // Whoever works through the list from the top meets the earliest deadline first.
 func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	f := &Flow{Fleet: monitor.Fleet{Now: now}}
+	f := &Flow{Now: now}
 	s := &monitor.Safety{
 		Closes: new(now.Add(24 * time.Hour)),
 		Held: []count.HeldUsage{
@@ -55,7 +55,7 @@ func TestOnlyLastingTroublesFail(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for age, fails := range map[time.Duration]bool{2 * time.Second: false, time.Minute: true} {
 		report := &monitor.Report{Troubles: []relay.Trouble{{Step: relay.StepSweep, Since: now.Add(-age)}}}
-		found := troubles(&Flow{Fleet: monitor.Fleet{Now: now, Relays: []monitor.Relay{{Report: report}}}})
+		found := troubles(&Flow{Now: now, Relays: []monitor.Relay{{Report: report}}})
 		if len(found) != 1 || found[0].Fails() != fails {
 			t.Errorf("after %v: %+v", age, found)
 		}
@@ -79,7 +79,7 @@ func TestSlotAtRisk(t *testing.T) {
 }
 
 func TestDriftIsOneProblem(t *testing.T) {
-	f := &Flow{Fleet: monitor.Fleet{Relays: []monitor.Relay{{Report: &monitor.Report{Usage: &count.Status{Drift: true}}}}}}
+	f := &Flow{Relays: []monitor.Relay{{Report: &monitor.Report{Usage: &count.Status{Drift: true}}}}}
 	if got := losses(f, &monitor.Safety{}); len(got) != 1 {
 		t.Errorf("before an inspection: got %v", got)
 	}
@@ -107,7 +107,7 @@ func TestAdviceLeavesOutOtherCauses(t *testing.T) {
 func TestSilentRelaysLastErrorIsNoProblem(t *testing.T) {
 	said := home.Relay{Lanes: map[string]home.Lane{"stripe": {Waits: "can't send: permission denied"}}}
 	for silent, want := range map[bool]int{false: 1, true: 0} {
-		f := &Flow{Fleet: monitor.Fleet{Relays: []monitor.Relay{{Relay: said, Silent: silent}}}}
+		f := &Flow{Relays: []monitor.Relay{{Relay: said, Silent: silent}}}
 		if got := announced(f); len(got) != want {
 			t.Errorf("silent is %t: got %+v", silent, got)
 		}
@@ -121,13 +121,13 @@ func TestTwoRelaysListOneCauseOnce(t *testing.T) {
 		r := monitor.Relay{Report: &monitor.Report{
 			Troubles: []relay.Trouble{{Lane: "eu", Step: relay.StepSweep, Since: now.Add(-age), Error: failure}},
 			Lanes:    map[string]monitor.LaneReport{"eu": {OldItems: "has old items: " + failure}},
-		}}
-		r.Owner = owner
-		r.Lanes = map[string]home.Lane{"eu": {}}
+		},
+			Owner: owner,
+			Lanes: map[string]home.Lane{"eu": {}}}
 		return r
 	}
 	relays := []monitor.Relay{relayWith("a", "shutting down", time.Second), relayWith("b", "refused", time.Minute)}
-	f := &Flow{Fleet: monitor.Fleet{Now: now, Relays: relays}}
+	f := &Flow{Now: now, Relays: relays}
 	if found := troubles(f); len(found) != 1 || !found[0].Fails() {
 		t.Errorf("want only the failure that lasts, got %+v", found)
 	}

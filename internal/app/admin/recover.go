@@ -17,7 +17,7 @@ import (
 // there is one, and else the sums.
 func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]reconcile.Proven, error) {
 	proven := map[int64]reconcile.Proven{}
-	unproven := func(id int64, why string) { proven[id] = reconcile.Proven{Recovery: machine.Recovery{Why: why}} }
+	unproven := func(id int64, why string) { proven[id] = reconcile.Proven{Why: why} }
 	lanes := map[string]map[int64]bool{}
 	f.Brief, f.States = true, Recover.From
 	_, err := d.db.find(ctx, f, func(r *machine.Record) {
@@ -81,7 +81,7 @@ func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]re
 // follow lets the evidence decide where an item goes. It holds only for the claim under which it was found.
 func (result *Result) follow(r *machine.Record, p reconcile.Proven) {
 	if p.To != machine.None && r.Version() != (machine.Version{Ref: p.Ref, Identity: p.Identity}) {
-		p = reconcile.Proven{Recovery: machine.Recovery{Why: "it has changed while weir asked the provider: try again"}}
+		p = reconcile.Proven{Why: "it has changed while weir asked the provider: try again"}
 	}
 	result.To, result.Verdict = p.To, cmp.Or(p.Verdict, reconcile.CannotTell)
 	result.Why = cmp.Or(p.Why, "its meter can't be compared, its payload is invalid, or the request was skipped")

@@ -129,7 +129,7 @@ func newRepeats(items []rejectedUsage) *repeats {
 }
 
 func itemName(id int64, database string) string {
-	return (&ledger.Entry{Item: machine.Item{ID: id}, Database: database}).Name()
+	return (&ledger.Entry{ID: id, Database: database}).Name()
 }
 
 // add takes a later item. An item that was replaced stands for its replacement.

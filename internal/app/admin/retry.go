@@ -89,7 +89,7 @@ func (db *Database) retrying(ctx context.Context, p *Preview, by machine.Operato
 		}
 		for _, item := range left {
 			if failedAgain(item) {
-				waiting = append(waiting, machine.Recovery{Ref: machine.Ref{ID: item.ID}, To: machine.Pending})
+				waiting = append(waiting, machine.Recovery{ID: item.ID, To: machine.Pending})
 			}
 		}
 		if _, err := machine.NewStore(tx, db.Settings.Policy).Hurry(ctx, recoveryIDs(waiting), by); err != nil {

@@ -143,7 +143,7 @@ func TestRelayAlertsWithoutTheOverview(t *testing.T) {
 
 func TestNoLaneHasZeroItemsWaiting(t *testing.T) {
 	for want, since := range map[string]*time.Time{"No item waits": nil, "Items wait": new(time.Now())} {
-		l := &Lane{Backlog: monitor.Backlog{Since: since}, Waiting: new(int64(0))}
+		l := &Lane{Since: since, Waiting: new(int64(0))}
 		if got := openItems(l, "waits", "wait"); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -52,12 +53,12 @@ func (db *Database) backlogs(ctx context.Context, s *monitor.Safety) ([]follow.B
 // noteUsage gives those groups of the queue their usage whose items are meant for a billing provider.
 func (db *Database) noteUsage(ctx context.Context, f *Flow, waiting *Waiting) error {
 	var lanes []string
-	var queue string
+	var queue strings.Builder
 	owed := map[[2]string]*Group{} // by state and reason
 	for i, g := range waiting.Groups {
 		if f.unbilled(g) || g.Code == machine.Held && slices.ContainsFunc(g.Lanes, f.types.bills) {
 			lanes = append(lanes, g.Lanes...)
-			queue += fmt.Sprintln(g.State, g.Code, g.Lanes, g.Items, g.Oldest)
+			queue.WriteString(fmt.Sprintln(g.State, g.Code, g.Lanes, g.Items, g.Oldest))
 			owed[[2]string{string(g.State), g.Code}] = &waiting.Groups[i]
 		}
 	}
@@ -65,7 +66,7 @@ func (db *Database) noteUsage(ctx context.Context, f *Flow, waiting *Waiting) er
 		return nil
 	}
 	const untilItChanges = math.MaxInt64
-	items, err := db.queuedItems.get(ctx, queue, untilItChanges, func(ctx context.Context) ([]unbilled.Items, error) {
+	items, err := db.queuedItems.get(ctx, queue.String(), untilItChanges, func(ctx context.Context) ([]unbilled.Items, error) {
 		return unbilled.ReadItems(ctx, db, f.billingLanes(lanes))
 	})
 	if err != nil {

@@ -79,9 +79,9 @@ func (db *Database) offerCustomers(ctx context.Context, o *Overview, groups []Gr
 		m := Misaddressed{items}
 		o.misaddressed = append(o.misaddressed, m)
 		o.Needs[i].Offer(problem.Decision{
-			Subject: problem.Subject{Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0]},
-			Text:    sanitize.Line("Stripe has dropped " + m.Words() + ". First correct the customer where it comes from, then enter it here."),
-			Args:    problem.Args{"items": m.Selection().Encode()},
+			Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0],
+			Text: sanitize.Line("Stripe has dropped " + m.Words() + ". First correct the customer where it comes from, then enter it here."),
+			Args: problem.Args{"items": m.Selection().Encode()},
 		})
 	}
 }

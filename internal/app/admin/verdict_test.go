@@ -8,7 +8,6 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
-	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
@@ -51,7 +50,7 @@ func (s *situation) keyFails(d time.Duration) {
 
 func (s *situation) pause(d time.Duration) {
 	s.lane.Since = s.ago(d)
-	s.lane.PausedBy = &OperatorPause{Pause: control.Pause{Actor: "ann", Since: *s.ago(d)}}
+	s.lane.PausedBy = &OperatorPause{Actor: "ann", Since: *s.ago(d)}
 }
 
 func (s *situation) usageWaits(d time.Duration) {
@@ -93,8 +92,8 @@ func overviewOf(arrange func(*situation)) *Overview {
 	arrange(s)
 	if !s.noRelay {
 		s.report.Lanes = map[string]monitor.LaneReport{"eu": s.sends}
-		r := monitor.Relay{Report: &s.report, Gone: s.gone}
-		r.Lanes = map[string]home.Lane{"eu": {Type: "stripe"}}
+		r := monitor.Relay{Report: &s.report, Gone: s.gone,
+			Lanes: map[string]home.Lane{"eu": {Type: "stripe"}}}
 		s.flow.Relays = []monitor.Relay{r}
 		s.lane.join(&r)
 	}

@@ -22,7 +22,7 @@ func TestActionsKnowOfOtherCopies(t *testing.T) {
 	b.env = append(b.env, "WEIR_REPLICATION_ENABLED=false", "WEIR_HTTP_LISTEN=off")
 	held := func(value string) string {
 		item := b.claim("cus_1", value)
-		if _, err := b.store.Quarantine(t.Context(), []machine.Hold{{Ref: item.Ref(), Cause: machine.Cause{Code: "meter_unknown"}, First: true}}); err != nil {
+		if _, err := b.store.Quarantine(t.Context(), []machine.Hold{{Ref: item.Ref(), Code: "meter_unknown", First: true}}); err != nil {
 			t.Fatal(err)
 		}
 		if value == "100" { // the original requeues and sends it after the backup

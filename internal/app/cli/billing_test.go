@@ -87,7 +87,7 @@ func (b *billing) uncertain(customer, value string, arrived bool) int64 {
 	if arrived {
 		b.deliver(item)
 	}
-	if _, err := b.store.Doubt(b.t.Context(), []machine.Failure{{Ref: item.Ref(), Cause: machine.Cause{Code: "timeout"}}}); err != nil {
+	if _, err := b.store.Doubt(b.t.Context(), []machine.Failure{{Ref: item.Ref(), Code: "timeout"}}); err != nil {
 		b.t.Fatal(err)
 	}
 	return item.ID

@@ -139,7 +139,7 @@ func TestOutput(t *testing.T) {
 	b.accepted("cus_6", "1", true)
 	b.deliver(b.foreign("cus_6", "2"))
 	var out strings.Builder
-	for _, line := range strings.Split(strings.TrimSpace(session), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(session), "\n") {
 		line, both := strings.CutPrefix(line, "+")
 		args := strings.Fields(strings.NewReplacer(ids...).Replace(line))
 		if both {

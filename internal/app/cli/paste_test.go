@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,10 +51,8 @@ func (s *shell) paste(script string, codes ...int) string {
 	c, output := s.command(script)
 	err := c.Run()
 	code := c.ProcessState.ExitCode()
-	for _, allowed := range append(codes, 0) {
-		if code == allowed {
-			return output.String()
-		}
+	if slices.Contains(append(codes, 0), code) {
+		return output.String()
 	}
 	s.t.Errorf("%s\n%v:\n%s", script, err, output)
 	return output.String()

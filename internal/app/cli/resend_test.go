@@ -140,7 +140,7 @@ func (b *billing) reject(id int64) string {
 	b.t.Helper()
 	claimed, err := b.store.Claim(b.t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, []int64{id})
 	must(err)
-	_, err = b.store.Reject(b.t.Context(), []machine.Failure{{Ref: claimed[0].Ref(), Cause: machine.Cause{Code: "http_400"}}})
+	_, err = b.store.Reject(b.t.Context(), []machine.Failure{{Ref: claimed[0].Ref(), Code: "http_400"}})
 	must(err)
 	return arg(id)
 }

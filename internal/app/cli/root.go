@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -63,11 +64,12 @@ is lost, and no usage is billed twice.`,
 
 // exitCodes is the last section of the program's help and of its manual page.
 func exitCodes() string {
-	text := "Exit codes:"
+	var text strings.Builder
+	text.WriteString("Exit codes:")
 	for code, meaning := range kit.ExitCodes {
-		text += fmt.Sprintf("\n  %d  %s", code, meaning)
+		text.WriteString(fmt.Sprintf("\n  %d  %s", code, meaning))
 	}
-	return text
+	return text.String()
 }
 
 // endHelpWithExitCodes puts the exit codes below the commands, which a new reader needs first.

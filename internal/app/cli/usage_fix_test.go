@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -74,7 +73,7 @@ func TestFlushAndModeTellTheTruth(t *testing.T) {
 	db.Exec(t, `CREATE TABLE public.requests (account text, at timestamptz); INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	c.run("usage", "attach", "public.requests", "--name", "api", "--map", "tenant_key=account", "--apply").wants(exitOK)
 	db.Exec(t, `INSERT INTO public.requests SELECT 'acme', timestamptz '2026-03-10Z' + n * interval '1 hour' FROM generate_series(1, 50) n`)
-	counter := &count.Counter{Cutter: pass.Cutter{DB: db.Pool()}, Interval: 10 * time.Millisecond}
+	counter := &count.Counter{DB: db.Pool(), Interval: 10 * time.Millisecond}
 	done := make(chan struct{})
 	go func() { defer close(done); counter.Run(t.Context()) }()
 	t.Cleanup(func() { <-done })

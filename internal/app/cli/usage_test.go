@@ -219,7 +219,7 @@ func TestUsageFlush(t *testing.T) {
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	c.run("usage", "flush", "--tenant", "cus_1", "--wait", "50ms").wants(exitFailed, "no relay has counted the rows of", "weir usage status")
 	happens(t, db, time.Now().UTC().Truncate(time.Hour).Add(-time.Hour), "api", "3")
-	counter := &count.Counter{Cutter: pass.Cutter{DB: db.Pool()}, Interval: 10 * time.Millisecond}
+	counter := &count.Counter{DB: db.Pool(), Interval: 10 * time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	var counting sync.WaitGroup
 	counting.Go(func() { counter.Run(ctx) })

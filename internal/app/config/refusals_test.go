@@ -77,8 +77,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := load(t, tt.text, tt.env)
-			var problem *Error
-			if !errors.As(err, &problem) {
+			if _, ok := errors.AsType[*Error](err); !ok {
 				t.Fatalf("got %v, want an *Error", err)
 			}
 			for _, want := range tt.want {

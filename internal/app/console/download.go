@@ -53,16 +53,17 @@ var notInFileName = regexp.MustCompile(`[^\pL\pN_]+`)
 // fileName returns the name of a download, with whom and when it is about, as in customer-acme-2026-03-01.csv.
 func fileName(address *url.URL) string {
 	extension := path.Ext(address.Path)
-	name := strings.TrimSuffix(path.Base(address.Path), extension)
+	var name strings.Builder
+	name.WriteString(strings.TrimSuffix(path.Base(address.Path), extension))
 	query := address.Query()
 	day, _, _ := strings.Cut(cmp.Or(query.Get("day"), query.Get("at")), "T")
 	for _, part := range []string{query.Get("q"), query.Get("meter"), cmp.Or(query.Get("hour"), day)} {
 		letters := []rune(strings.Trim(notInFileName.ReplaceAllString(part, "-"), "-"))
 		if len(letters) > 0 {
-			name += "-" + string(letters[:min(len(letters), 60)])
+			name.WriteString("-" + string(letters[:min(len(letters), 60)]))
 		}
 	}
-	return name + extension
+	return name.String() + extension
 }
 
 // fileWriter writes whole lines, without secrets.

@@ -82,7 +82,7 @@ func TestWatchingScansNothing(t *testing.T) {
 SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables WHERE relname IN ('outbox', 'deliveries', 'windows')`).Scan(&rows))
 		return rows
 	}
-	relays := []monitor.Relay{{Relay: home.Relay{Lanes: map[string]home.Lane{"stripe": {}, "line": {Order: machine.StopTheLine}}}}}
+	relays := []monitor.Relay{{Lanes: map[string]home.Lane{"stripe": {}, "line": {Order: machine.StopTheLine}}}}
 	hour := began.Truncate(time.Hour).Add(-2 * time.Hour)
 	for range 7 { // from the sixth time on, the server may use a generic plan
 		before := fetched()

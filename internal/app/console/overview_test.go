@@ -114,7 +114,7 @@ func TestLostAndBilledTwice(t *testing.T) {
 		id := p.commit(1, "stripe", "acme", "")
 		ref := p.claim(id).Ref()
 		p.db.Exec(t, fmt.Sprintf(`SET LOCAL session_replication_role = replica; UPDATE weir.deliveries SET first_attempt_at = now() - interval '%s' WHERE id = %d`, after, id))
-		_, err := store.Doubt(ctx, []machine.Failure{{Ref: ref, Cause: machine.Cause{Code: "timeout"}}})
+		_, err := store.Doubt(ctx, []machine.Failure{{Ref: ref, Code: "timeout"}})
 		p.ok(err)
 		p.ok(store.Recover(ctx, ref, machine.RecoverRetry, machine.Operator{Actor: "ada", Reason: "send it again"}))
 		ref = p.claim(id).Ref()

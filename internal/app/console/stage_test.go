@@ -65,7 +65,7 @@ func (s *stripeSite) claim(id int64, relay string) machine.Ref {
 
 func (s *stripeSite) doubt(id int64) {
 	s.t.Helper()
-	s.must(s.store().Doubt(s.t.Context(), []machine.Failure{{Ref: s.claim(id, "relay-a"), Cause: machine.Cause{Code: "timeout"}}}))
+	s.must(s.store().Doubt(s.t.Context(), []machine.Failure{{Ref: s.claim(id, "relay-a"), Code: "timeout"}}))
 }
 
 func (s *stripeSite) accept(id int64) {

@@ -30,7 +30,7 @@ func TestQueueSendsTheItemsOfAnUnknownCustomerToAnother(t *testing.T) {
 	for _, it := range items {
 		_, err := store.Accept(t.Context(), []machine.Acceptance{{Ref: it.Ref()}})
 		p.ok(err)
-		dropped := machine.Refusal{Identity: it.Identity, Cause: machine.Cause{Code: reconcile.UnknownCustomer}}
+		dropped := machine.Refusal{Identity: it.Identity, Code: reconcile.UnknownCustomer}
 		_, err = store.Report(t.Context(), machine.Destination{Exporter: "stripe", Mode: "test"}, []machine.Refusal{dropped})
 		p.ok(err)
 	}

@@ -53,7 +53,7 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 		k.keepers = append(k.keepers, &invoice.Keeper{
 			DB: w.Pool, Databases: lanes.Invoiced(w.with.All), Lane: l.name, Records: l.Records, Feed: l.Records.InvoiceFeed,
 			Reads:        lanes.Lender(c, w.Pool, l.name),
-			FreeTier:     invoice.FreeTier{Answers: c.Usage.Unbilled.Free},
+			Answers:      c.Usage.Unbilled.Free,
 			Reconciler:   confirming,
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),

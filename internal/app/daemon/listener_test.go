@@ -35,7 +35,7 @@ func listening(t *testing.T) *listener {
 	}
 	only := &site{Database: &shards.Database{}, alone: true}
 	only.now.Store(&state{relay: r})
-	p := &process{served: sites{only}, Config: Config{Logger: slog.New(slog.DiscardHandler), registry: registry}}
+	p := &process{served: sites{only}, Logger: slog.New(slog.DiscardHandler), registry: registry}
 	p.Guard = func(h http.Handler) http.Handler { return h }
 	l, err := p.listen("127.0.0.1:0")
 	if err != nil {

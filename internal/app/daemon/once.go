@@ -53,7 +53,7 @@ func Enqueue(ctx context.Context, db *connect.Pool, c *config.Config, log *slog.
 	steps := []step{newSubscriptions(c.Subscriptions, db, log).once}
 	if len(c.Usage.Meters) > 0 {
 		plans := []count.Plan{{Relay: "weir test", Meters: describeMeters(c, nil)}}
-		counter := &count.Counter{Cutter: pass.Cutter{DB: db}, Plans: func() []count.Plan { return plans }, Logger: log}
+		counter := &count.Counter{DB: db, Plans: func() []count.Plan { return plans }, Logger: log}
 		counter.Answers = c.MeterAnswers
 		counter.Admit = func(ctx context.Context) ([]string, error) { // a test must not pass by other settings than its own
 			questions, err := c.MeterQuestions(ctx, db)

@@ -40,7 +40,7 @@ func TestOtherHostsSeeOnlyFigures(t *testing.T) {
 	status := relay.Status{
 		Lanes: []relay.LaneStatus{{
 			Name: "stripe", Ready: 17, OldItems: "HUSH", Longest: []schedule.Isolated{{Key: "cus_HUSH"}},
-			PaceStatus: relay.PaceStatus{LastFailure: &relay.Failure{Code: "HUSH"}},
+			LastFailure: &relay.Failure{Code: "HUSH"},
 		}},
 		Relays: []home.Relay{{Lanes: map[string]home.Lane{"stripe": {
 			Place: map[string]string{"account": "acct_HUSH"}, Aside: "HUSH", Scope: machine.Scope{Accounts: []string{"acct_HUSH"}},
@@ -73,7 +73,7 @@ func TestNoRouteGivesAProxyAnErrorText(t *testing.T) {
 		s.now.Store(&state{err: errors.New("no role HUSH")})
 		served = append(served, s)
 	}
-	p := &process{served: served, Config: Config{Logger: slog.New(slog.DiscardHandler), registry: prometheus.NewRegistry()}}
+	p := &process{served: served, Logger: slog.New(slog.DiscardHandler), registry: prometheus.NewRegistry()}
 	p.Guard = func(h http.Handler) http.Handler { return h }
 	l, err := p.listen("127.0.0.1:0")
 	if err != nil {

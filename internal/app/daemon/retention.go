@@ -68,7 +68,7 @@ func (w *work) remover() *remover {
 	}
 	for _, rule := range w.Settings.Removals() {
 		r.lanes = append(r.lanes, &removingLane{
-			Lane: retention.Lane{Store: r.store, Rule: rule, Interval: w.Settings.Retention.Interval},
+			Store: r.store, Rule: rule, Interval: w.Settings.Retention.Interval,
 		})
 	}
 	return r

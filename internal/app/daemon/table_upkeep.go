@@ -17,7 +17,7 @@ type tableUpkeep struct {
 
 // keepTables adds the upkeep of followed tables.
 func (w *work) keepTables(counter *count.Counter) {
-	upkeep := &tableUpkeep{Upkeep: follow.Upkeep{DB: w.Pool}}
+	upkeep := &tableUpkeep{DB: w.Pool}
 	left := make(chan struct{}, 1)
 	wake := make(chan struct{}, 1)
 	counter.Flushing = left

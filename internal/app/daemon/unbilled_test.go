@@ -14,7 +14,7 @@ func TestUnknownUsageIsNoZeroInTheMetrics(t *testing.T) {
 	usage := func(amounts ...string) unbilled.Usage {
 		var parts []unbilled.Part
 		for _, amount := range amounts {
-			parts = append(parts, unbilled.Part{Meter: "m", Share: unbilled.Share{Tenant: amount, Quantity: unbilled.QuantityOf(amount)}})
+			parts = append(parts, unbilled.Part{Meter: "m", Tenant: amount, Quantity: unbilled.QuantityOf(amount)})
 		}
 		return unbilled.Add(parts)
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/count/store"
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/delivery/job"
@@ -37,7 +36,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 		return
 	}
 	counter := &count.Counter{
-		Cutter: pass.Cutter{DB: w.Pool, Modes: laneModes(w.sending)}, Plans: plans,
+		DB: w.Pool, Modes: laneModes(w.sending), Plans: plans,
 		Interval: c.Usage.Interval, Keep: c.Usage.Keep, KeepWindows: c.Usage.KeepWindows, Logger: w.log,
 	}
 	counter.Admit = func(ctx context.Context) ([]string, error) {

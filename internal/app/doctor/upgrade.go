@@ -85,11 +85,12 @@ func (u *Upgrade) findings() (found []Finding) {
 
 // Error returns the upgrade and its steps, with a line for each fact and each fix.
 func (u *Upgrade) Error() string {
-	text := "This installation needs an upgrade:"
+	var text strings.Builder
+	text.WriteString("This installation needs an upgrade:")
 	for _, f := range u.findings() {
-		text += "\n- " + sanitize.Line(f.What) + "\n  → " + f.Fix
+		text.WriteString("\n- " + sanitize.Line(f.What) + "\n  → " + f.Fix)
 	}
-	return text
+	return text.String()
 }
 
 // OnlyUpgrades drops all other findings if a database needs an upgrade, except that a database can't be reached.

@@ -50,7 +50,7 @@ func TestEarlyItemsCostNothingToExplain(t *testing.T) {
 		w := newWorld(t)
 		w.early(3, seconds)
 		r := &reader{Report: &Report{Customers: []string{"cus_1"}}, config: w.skipping(), cancelled: []string{}}
-		d := &source{surroundings: surroundings{tenants: []string{"acme"}}}
+		d := &source{tenants: []string{"acme"}}
 		return relaytest.Measure(t, w.db.URL(), func(conn *pgx.Conn) {
 			w.must(r.readUsage(t.Context(), conn, d, []time.Time{begins, ends}, nil))
 		})

@@ -35,7 +35,7 @@ END $$`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	relays := []Relay{{Relay: home.Relay{Lanes: map[string]home.Lane{"served": {}}}}}
+	relays := []Relay{{Lanes: map[string]home.Lane{"served": {}}}}
 	relays[0].Report = &Report{Lanes: map[string]LaneReport{"served": {OpenFrom: 990}}}
 	before := pagesRead(t, tx)
 	backlogs, err := ReadBacklogs(ctx, tx, provider.Default, relays)

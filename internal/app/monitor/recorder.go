@@ -97,7 +97,7 @@ func (r *Recorder) sample() *sample {
 
 // begin makes s the relay's start, at which it had done nothing: it may be at work already.
 func (r *Recorder) begin(s *sample) {
-	start := &sample{at: s.at, usage: &count.Status{}, Status: relay.Status{Lanes: make([]relay.LaneStatus, len(s.Lanes))}}
+	start := &sample{at: s.at, usage: &count.Status{}, Lanes: make([]relay.LaneStatus, len(s.Lanes))}
 	r.samples, r.pending, r.journal, r.episodes = []*sample{start}, map[string]Rollup{}, newJournal(), episodes{}
 	r.journal.add(s, Event{Kind: "started"}, "`%s` started.", s.Owner)
 }

@@ -42,7 +42,7 @@ func TestSymptomsLastAndFade(t *testing.T) {
 	} {
 		r, began := &Recorder{DB: relaytest.Pool(t, db), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {
-			s := &sample{at: began.Add(d), Status: relay.Status{Owner: "a", Stream: &replication.Status{Mode: replication.Streaming}, Lanes: []relay.LaneStatus{{Name: "stripe"}}}}
+			s := &sample{at: began.Add(d), Owner: "a", Stream: &replication.Status{Mode: replication.Streaming}, Lanes: []relay.LaneStatus{{Name: "stripe"}}}
 			set(&s.Status)
 			return s
 		}

@@ -41,13 +41,14 @@ type split struct {
 
 // decidingColumns returns the flags and statuses that the proposal's SQL doesn't read.
 func (p *Proposal) decidingColumns() (found []*column) {
-	read := p.Where + " " + p.Final + " " + p.Until + " " + p.At
+	var read strings.Builder
+	read.WriteString(p.Where + " " + p.Final + " " + p.Until + " " + p.At)
 	for _, m := range p.Meters {
-		read += " " + m.Value
+		read.WriteString(" " + m.Value)
 	}
 	for _, col := range p.table.Columns {
 		isStatus := !col.isTime() && !strings.HasPrefix(col.Kind, "json") && outcomeName.MatchString(col.words)
-		if (col.isFlag() || isStatus || col.isUndoing()) && !col.occursIn(read) {
+		if (col.isFlag() || isStatus || col.isUndoing()) && !col.occursIn(read.String()) {
 			found = append(found, col)
 		}
 	}

@@ -263,11 +263,12 @@ func causeFirst(err error) error {
 	}
 	attempts := slices.Clone(several.Unwrap())
 	slices.SortStableFunc(attempts, func(a, b error) int { return cmp.Compare(remoteness(a), remoteness(b)) })
-	text := fmt.Sprintf("failed to connect to `user=%s database=%s`:", failed.Config.User, failed.Config.Database)
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("failed to connect to `user=%s database=%s`:", failed.Config.User, failed.Config.Database))
 	for _, attempt := range attempts {
-		text += "\n\t" + attempt.Error()
+		text.WriteString("\n\t" + attempt.Error())
 	}
-	return &attemptsError{err, text}
+	return &attemptsError{err, text.String()}
 }
 
 // remoteness ranks an attempt's error: the lowest is most likely the reason why none succeeded.

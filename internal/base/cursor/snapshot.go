@@ -24,7 +24,7 @@ func (s *Snapshot) Scan(value any) error {
 		return fmt.Errorf("snapshot: need xmin:xmax:running, got %q", text)
 	}
 	var ids []uint64
-	for _, id := range strings.Split(strings.TrimSuffix(strings.Join(parts, ","), ","), ",") {
+	for id := range strings.SplitSeq(strings.TrimSuffix(strings.Join(parts, ","), ","), ",") {
 		n, err := strconv.ParseUint(id, 10, 63)
 		if err != nil {
 			return fmt.Errorf("snapshot %q: %w", text, err)

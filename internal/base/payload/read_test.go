@@ -23,9 +23,8 @@ func TestParse(t *testing.T) {
 	if p != nil {
 		t.Fatal(p)
 	}
-	want := Event{Meter: "tokens", Usage: Usage{
-		Customer: "cus_1", Value: "12.5", Timestamp: 1772359200, Dimensions: map[string]string{"model": "large"},
-	}}
+	want := Event{Meter: "tokens",
+		Customer: "cus_1", Value: "12.5", Timestamp: 1772359200, Dimensions: map[string]string{"model": "large"}}
 	if got.Customer != want.Customer || got.Meter != want.Meter || got.Value != want.Value || got.Timestamp != want.Timestamp ||
 		!maps.Equal(got.Dimensions, want.Dimensions) {
 		t.Errorf("event %+v, want %+v", got, want)

@@ -134,15 +134,16 @@ var lines = strings.NewReplacer(":\n\t", ": ", "\n\t", "; ", "\n", "; ")
 
 // Text returns err with the server's DETAIL and HINT, on one line.
 func Text(err error) string {
-	text := lines.Replace(err.Error())
+	var text strings.Builder
+	text.WriteString(lines.Replace(err.Error()))
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		for _, more := range []struct{ name, words string }{{"DETAIL", pg.Detail}, {"HINT", pg.Hint}, {"WHERE", pg.Where}} {
 			if more.words != "" {
-				text += "; " + more.name + ": " + short(more.words)
+				text.WriteString("; " + more.name + ": " + short(more.words))
 			}
 		}
 	}
-	return text
+	return text.String()
 }
 
 func short(s string) string {

@@ -183,7 +183,7 @@ func TestBrokenSourceStopsNoOther(t *testing.T) {
 	apply(t, db, plan, err)
 	db.Exec(t, `DROP VIEW weir.source_facts`)
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter) VALUES ('t', 'm')`)
-	c := &count.Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}, Interval: 10 * time.Millisecond}
+	c := &count.Counter{DB: relaytest.Pool(t, db), Interval: 10 * time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()

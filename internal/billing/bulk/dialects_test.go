@@ -237,7 +237,7 @@ func TestClearInputs(t *testing.T) {
 				"event.properties=dimensions", "event.properties.gb=value"}},
 			[]string{"a 1.5 2026-12-24T14:03:07.5Z eu"}},
 		"paths in a cell": {"tenant_key,at,Body\n" + `a,1798120987,"{""ok"":1,""usage"":{""in"":3,""out"":4}}"` + "\n" + `b,1798120987,"{""ok"":0}"`,
-			Dialect{Selection: Selection{Meters: []string{"i=body.usage.in", "o=body.usage.out"}, Where: []string{"body.ok=1"}}},
+			Dialect{Meters: []string{"i=body.usage.in", "o=body.usage.out"}, Where: []string{"body.ok=1"}},
 			[]string{"a 3" + at, "a 4" + at}},
 		"year first":         {"tenant_key,at\na,26/12/24 14:03:07Z", Dialect{DateOrder: "ymd"}, []string{"a " + at}},
 		"year last":          {"tenant_key,at\na,12/24/26 14:03:07Z\nb,12/1/26 0:00Z", Dialect{}, []string{"a " + at, "b  2026-12-01T00:00:00Z"}},

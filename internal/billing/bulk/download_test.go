@@ -18,7 +18,7 @@ Electric usage,2026-03-01,13:00,13:59,1.25,kWh`
 
 func download(columns ...string) Dialect {
 	return Dialect{Zone: "America/Los_Angeles", IgnoreOthers: true, Columns: append(columns, "USAGE=value"),
-		Selection: Selection{Tenant: "ada", Meters: []string{"kwh"}}}
+		Tenant: "ada", Meters: []string{"kwh"}}
 }
 
 func TestHourlyDownload(t *testing.T) {

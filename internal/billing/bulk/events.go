@@ -13,9 +13,9 @@ import (
 
 // Events is the kind of input whose records are raw usage.
 var Events = Kind[usage.Event]{
-	schema: schema{noun: "event", keys: keysOf[usage.Event](), object: "dimensions", lower: true,
-		advice: " or --meter NAME=COLUMN, give a missing one with --tenant or --meter NAME, and add --ignore-others"},
-	build: buildEvent,
+	noun: "event", keys: keysOf[usage.Event](), object: "dimensions", lower: true,
+	advice: " or --meter NAME=COLUMN, give a missing one with --tenant or --meter NAME, and add --ignore-others",
+	build:  buildEvent,
 }
 
 // EventsOf is Events for meters with these rules. In a header whose case a program has changed, such as

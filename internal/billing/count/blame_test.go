@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/base/locks"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/count/store"
 	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -34,7 +33,7 @@ func TestUpkeepReportsOnlyALastingLock(t *testing.T) {
 	db := pgtest.Migrated(t)
 	var said strings.Builder
 	pool := pgtest.Open(t, db.URL(), map[string]string{"lock_timeout": "100ms"})
-	c := &Counter{Cutter: pass.Cutter{DB: pool}, Keep: time.Hour, Logger: slog.New(slog.NewTextHandler(&said, nil))}
+	c := &Counter{DB: pool, Keep: time.Hour, Logger: slog.New(slog.NewTextHandler(&said, nil))}
 	trim := c.retention(time.Millisecond).Run
 	hold(t, db, `LOCK TABLE weir.usage_default`)
 	c.extend(t.Context())

@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/billing/count/cadence"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/count/store"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
@@ -44,7 +43,7 @@ func TestCounterAsksNothingInVain(t *testing.T) {
 	position.Store(1)
 	counting := &asked{DB: db.DB}
 	ticks := make(chan struct{})
-	c := &Counter{Cutter: pass.Cutter{DB: counting}, Interval: time.Millisecond, Position: func() uint64 {
+	c := &Counter{DB: counting, Interval: time.Millisecond, Position: func() uint64 {
 		select {
 		case ticks <- struct{}{}:
 		default:
@@ -91,7 +90,7 @@ func TestCounterWaitsForTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	counting := &asked{DB: cutter(t, db.URL()).DB}
-	c := &Counter{Cutter: pass.Cutter{DB: counting}, Interval: time.Millisecond, Position: func() uint64 { return 7 }}
+	c := &Counter{DB: counting, Interval: time.Millisecond, Position: func() uint64 { return 7 }}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()
@@ -121,7 +120,7 @@ func TestCounterTellsErrors(t *testing.T) {
 
 func TestHeldWindowsAreKnownOnlyIfRead(t *testing.T) {
 	db := pgtest.Migrated(t)
-	c := &Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}}
+	c := &Counter{DB: relaytest.Pool(t, db)}
 	if c.survey(t.Context()); !c.Status().Known {
 		t.Error("not known after a look")
 	}

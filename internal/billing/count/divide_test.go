@@ -157,7 +157,7 @@ func TestLevelAfterTheEndHidesNoTenant(t *testing.T) {
 func TestOnceSendsOldGains(t *testing.T) {
 	d := newDiary(t)
 	d.play(t, "t", "unique", "9:00 1 a, 48:00 1 a")
-	if err := (&Counter{Cutter: pass.Cutter{DB: d.own.DB}}).Once(t.Context()); err != nil {
+	if err := (&Counter{DB: d.own.DB}).Once(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := text(t, d.Pool(), diaryLinesSQL, "t"); got != "1" {
@@ -174,7 +174,7 @@ func TestRunDividesWindows(t *testing.T) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		(&Counter{Cutter: pass.Cutter{DB: d.own.DB}, Interval: 20 * time.Millisecond}).Run(ctx)
+		(&Counter{DB: d.own.DB, Interval: 20 * time.Millisecond}).Run(ctx)
 	}()
 	err := wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
 		return text(t, d.Pool(), diaryLinesSQL, "t") == "900|40", nil

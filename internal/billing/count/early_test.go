@@ -252,7 +252,7 @@ func TestCounterSendsWhatHasGathered(t *testing.T) {
 	db.Exec(t, api)
 	db.Exec(t, `UPDATE weir.meters SET every = '1 minute', early_every = '1 second'`)
 	h := &hurried{T: t, db: db.Pool()}
-	c := &Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}, Interval: 20 * time.Millisecond, Sparing: time.Hour}
+	c := &Counter{DB: relaytest.Pool(t, db), Interval: 20 * time.Millisecond, Sparing: time.Hour}
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -318,7 +318,7 @@ func TestRelayStepsAsideFromAnotherOnesTicks(t *testing.T) {
 	if _, err := rival.Exec(t.Context(), `SELECT FROM weir.cursors FOR UPDATE`); err != nil {
 		t.Fatal(err)
 	}
-	c := &Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}, Interval: time.Hour}
+	c := &Counter{DB: relaytest.Pool(t, db), Interval: time.Hour}
 	c.tick(t.Context())
 	if left := time.Until(c.plan().NextTick()); left <= 0 || left > c.Interval/2 {
 		t.Errorf("want the next tick well before the other relay's, got it in %v", left)
@@ -328,7 +328,7 @@ func TestRelayStepsAsideFromAnotherOnesTicks(t *testing.T) {
 func TestRelayWaitsForAnotherOnesRest(t *testing.T) {
 	db := pgtest.Migrated(t)
 	db.Exec(t, `UPDATE weir.cursors SET rests_until = clock_timestamp() + interval '200 ms'`)
-	second := &Counter{Cutter: pass.Cutter{DB: relaytest.Pool(t, db)}}
+	second := &Counter{DB: relaytest.Pool(t, db)}
 	second.awaitRest(t.Context())
 	if over := text(t, db.Pool(), `SELECT (rests_until <= now())::text FROM weir.cursors`); over != "true" {
 		t.Error("another relay hasn't waited for the end of the rest")

@@ -208,13 +208,13 @@ func heldCase(held []HeldUsage, known []problem.Case, noCustomers string) proble
 // offer adds the decisions about a meter's usage to its case: one about its two ways, or else one for each tenant.
 func (h HeldUsage) offer(c *problem.Case) {
 	if h.Reason == TwoWays {
-		c.Offer(problem.Decision{Subject: problem.Subject{Meter: h.Meter}, Amount: h.Amount, Args: problem.Args{"meter": h.Meter}})
+		c.Offer(problem.Decision{Meter: h.Meter, Amount: h.Amount, Args: problem.Args{"meter": h.Meter}})
 		return
 	}
 	for _, s := range h.Shares {
 		if s.Decidable {
 			args := problem.Args{"tenant": s.Tenant, "meter": h.Meter, "held": h.Reason}
-			c.Offer(problem.Decision{Subject: problem.Subject{Tenant: s.Tenant, Meter: h.Meter}, Amount: s.Amount, Args: args})
+			c.Offer(problem.Decision{Tenant: s.Tenant, Meter: h.Meter, Amount: s.Amount, Args: args})
 		}
 	}
 }

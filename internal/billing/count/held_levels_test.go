@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -37,7 +36,7 @@ func TestLevelsAreHeldByAllRelaysTogether(t *testing.T) {
 		{"a relay has it again", []Plan{with, without}, false, "billed"},
 		{"it stops", []Plan{without}, false, "asked"},
 	} {
-		c := &Counter{Cutter: pass.Cutter{DB: pool}, Plans: func() []Plan { return step.plans }, once: step.once}
+		c := &Counter{DB: pool, Plans: func() []Plan { return step.plans }, once: step.once}
 		db.Exec(t, `UPDATE weir.accruals SET next_at = now() WHERE next_at IS NOT NULL`)
 		if err := c.countAll(t.Context()); err != nil {
 			t.Fatal(err)
@@ -67,7 +66,7 @@ func TestLevelsAreHeldByAllRelaysTogether(t *testing.T) {
 func TestRefusedMetersArentStored(t *testing.T) {
 	db := pgtest.Migrated(t)
 	plans := []Plan{{Meters: Describe(map[string]Meter{"api": DefaultMeter()}, map[string]Address{"stripe": {"", "test", "1"}})}}
-	c := &Counter{Cutter: pass.Cutter{DB: cutter(t, db.URL()).DB}, Plans: func() []Plan { return plans }}
+	c := &Counter{DB: cutter(t, db.URL()).DB, Plans: func() []Plan { return plans }}
 	c.Admit = func(context.Context) ([]string, error) { return nil, errors.New("say which") }
 	if err := c.Once(t.Context()); err == nil || !strings.Contains(err.Error(), "say which") {
 		t.Errorf("want the refusal, got %v", err)

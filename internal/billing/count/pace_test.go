@@ -12,7 +12,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/migrations"
@@ -48,7 +47,7 @@ func newPaced(t *testing.T, relays int) *paced {
 		}
 		t.Cleanup(pool.Close)
 		p.pools = append(p.pools, pool)
-		p.counters = append(p.counters, &Counter{Cutter: pass.Cutter{DB: pool}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+		p.counters = append(p.counters, &Counter{DB: pool, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	}
 	return p
 }

@@ -173,7 +173,7 @@ func TestWindowsRetention(t *testing.T) {
 	}
 	for _, it := range items {
 		if it.TenantKey == "held" {
-			_, err = store.Doubt(t.Context(), []machine.Failure{{Ref: it.Ref(), Cause: machine.Cause{Code: "timeout"}}})
+			_, err = store.Doubt(t.Context(), []machine.Failure{{Ref: it.Ref(), Code: "timeout"}})
 		} else {
 			_, err = store.Accept(t.Context(), []machine.Acceptance{{Ref: it.Ref()}})
 		}

@@ -39,7 +39,7 @@ func newWoken(t *testing.T, db *pgtest.DB, url string) *woken {
 }
 
 func (w *woken) newCounter() *Counter {
-	c := &Counter{Cutter: pass.Cutter{DB: w.wire}, Interval: time.Hour, Logger: slog.New(slog.NewTextHandler(w.Output(), nil))}
+	c := &Counter{DB: w.wire, Interval: time.Hour, Logger: slog.New(slog.NewTextHandler(w.Output(), nil))}
 	c.rounds().Delegate(pass.LargeRows)
 	c.tick(w.Context())
 	return c

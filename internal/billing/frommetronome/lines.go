@@ -61,10 +61,9 @@ func (r *reader) merge(in *invoiceJSON) (lines []feeds.Line) {
 	for _, it := range r.metered(in) {
 		if n := len(sums); n == 0 || sums[n-1].Price != it.price || sums[n-1].Item != it.item || it.Start.After(sums[n-1].End) {
 			fixed := in.End.Add(grace).UTC() // a draft takes usage until then
-			sums = append(sums, &sum{rounded: map[string]bool{}, Line: feeds.Line{
+			sums = append(sums, &sum{rounded: map[string]bool{},
 				Invoice: in.ID, Subscription: in.Contract, Price: it.price, Item: it.item, MeterID: it.Meter, Start: it.Start, End: it.End,
-				InvoiceStart: in.Start.UTC(), Drafted: fixed, Fixed: fixed, Estimated: true, Sharp: true,
-			}})
+				InvoiceStart: in.Start.UTC(), Drafted: fixed, Fixed: fixed, Estimated: true, Sharp: true})
 		}
 		s := sums[len(sums)-1]
 		s.Skip = cmp.Or(s.Skip, s.add(it), it.Skip)

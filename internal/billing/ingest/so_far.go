@@ -73,7 +73,7 @@ func (s *Server) soFar(ctx context.Context, query url.Values) (any, error) {
 		parts = append(parts, &part{Database: d})
 	}
 	if len(parts) == 0 {
-		parts = append(parts, &part{Database: Database{DB: s.db}})
+		parts = append(parts, &part{DB: s.db})
 	}
 	err := readEach(ctx, parts, func(tx pgx.Tx, p *part) error {
 		return tx.QueryRow(ctx, periodSQL, tenant, meter, at).Scan(&p.begins, &p.ends, &p.rank)

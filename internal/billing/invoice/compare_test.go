@@ -70,13 +70,13 @@ func TestCauses(t *testing.T) {
 	r.subscribe("tokens", plain, "")
 	by := machine.Operator{Actor: "ann", Reason: "a test"}
 	failure := func(item machine.Item) []machine.Failure {
-		return []machine.Failure{{Ref: item.Ref(), Cause: machine.Cause{Code: "refused"}}}
+		return []machine.Failure{{Ref: item.Ref(), Code: "refused"}}
 	}
 	r.send("1", hour, hour)
 	r.enqueue("2", hour)
 	ok(r.store.Reject(t.Context(), failure(r.claim(r.enqueue("4", hour), hour))))
 	ok(r.store.Doubt(t.Context(), failure(r.claim(r.enqueue("8", hour), hour))))
-	ok(r.store.Quarantine(t.Context(), []machine.Hold{{Ref: new(r.claim(r.enqueue("16", hour), hour)).Ref(), Cause: machine.Cause{Code: "held"}}}))
+	ok(r.store.Quarantine(t.Context(), []machine.Hold{{Ref: new(r.claim(r.enqueue("16", hour), hour)).Ref(), Code: "held"}}))
 	abandoned := r.claim(r.enqueue("1000", hour), hour)
 	ok(r.store.Reject(t.Context(), failure(abandoned)))
 	if err := r.store.Abandon(t.Context(), abandoned.ID, machine.Rejected, by); err != nil {

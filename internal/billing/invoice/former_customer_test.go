@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 )
 
 // A level of 50 is on its way to the old price's line, so the new price gets nothing. The tenant leaves, and the level
@@ -15,7 +14,7 @@ func TestMissedLevelLeavesWithItsTenant(t *testing.T) {
 	sub := r.subscribe("seats", oneCent, "")
 	pass := func() { // in which the level's own window is due
 		r.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE rows > 0`)
-		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+		ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 	}
 	const edge = `
 		INSERT INTO weir.edges (tenant_key, at, added_at, kind, meters, learnt)

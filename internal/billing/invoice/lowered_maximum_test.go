@@ -8,13 +8,12 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
 // sendDue is sendCounted, but leaves out the windows that have nothing new.
 func (r *rig) sendDue(at time.Duration) {
-	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(r.Context()))
+	ok(0, (&count.Counter{DB: r.relay}).Once(r.Context()))
 	const pending = `SELECT id FROM weir.deliveries WHERE state = 'pending' ORDER BY id`
 	for _, id := range ok(fetch.Values[int64](r.Context(), r.db.Pool(), "read", pending)) {
 		item := r.claim(id, at)

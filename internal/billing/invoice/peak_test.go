@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -15,7 +14,7 @@ import (
 func (r *rig) sendCounted(at time.Duration) {
 	for range 2 {
 		r.db.Exec(r, `UPDATE weir.windows SET next_at = now()`)
-		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(r.Context()))
+		ok(0, (&count.Counter{DB: r.relay}).Once(r.Context()))
 	}
 	r.sendPending(at)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/invoice"
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
@@ -166,7 +165,7 @@ func TestStandingPolicy(t *testing.T) {
 			change: leave,
 			then: func(r *rig, _ object) {
 				item := r.claim(r.enqueue("2", hour), 3*hour)
-				refusal := machine.Failure{Ref: item.Ref(), Cause: machine.Cause{Code: "customer_not_found"}}
+				refusal := machine.Failure{Ref: item.Ref(), Code: "customer_not_found"}
 				ok(r.store.Reject(r.Context(), []machine.Failure{refusal}))
 				ok(0, r.store.Abandon(r.Context(), item.ID, machine.Rejected, machine.Operator{Actor: "weir", Reason: "gone"}))
 				r.request("DELETE", 3*hour, "/v1/customers/"+r.customer, "")
@@ -321,7 +320,7 @@ func TestSweepFindsUnsentUsageWithoutAPrice(t *testing.T) {
 		UPDATE weir.payers SET subscribed = '{"tokens": "{}"}';
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 90000, now() - interval '1 day' FROM weir.customers`)
-	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+	ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 	r.round(r.answering(gratis, "no_subscription"))
 	got := ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unpriced(t.Context()))
 	if len(got) != 1 || got[0].Customer != r.customer || got[0].Amount.String() != "90000" {

@@ -15,9 +15,9 @@ import (
 func TestAdviceNamesALimitThatIsTooLow(t *testing.T) {
 	for _, cause := range []verdict.Code{otherDifference, "draft", "no_subscription"} {
 		for _, aboveLimit := range []bool{false, true} {
-			line := store.Stored{Lacks: decimal.NewFromInt(12_000), Unsettled: true}
-			line.Causes = []verdict.Cause{{Code: cause}}
-			line.PolicyNote = settle.Verdict{OnlyAboveLimit: aboveLimit}.Why()
+			line := store.Stored{Lacks: decimal.NewFromInt(12_000), Unsettled: true,
+				Causes:     []verdict.Cause{{Code: cause}},
+				PolicyNote: settle.Verdict{OnlyAboveLimit: aboveLimit}.Why()}
 			if fix := wrongBills([]store.Stored{line})[0].problem().Fix; strings.Contains(fix, "write_off_up_to") != aboveLimit {
 				t.Errorf("%q, above the limit %t: %s", cause, aboveLimit, fix)
 			}

@@ -99,7 +99,7 @@ func TestLinesConfirmItems(t *testing.T) {
 			r.drop("7")
 			it := r.claim(r.enqueue("7", hour), hour)
 			r.deliver(it, hour)
-			ok(r.store.Doubt(r.Context(), []machine.Failure{{Ref: it.Ref(), Cause: machine.Cause{Code: "timeout"}}}))
+			ok(r.store.Doubt(r.Context(), []machine.Failure{{Ref: it.Ref(), Code: "timeout"}}))
 			r.round(r.keeper("sk_test_weir", 0))
 			if err := r.apply(store.PlanWriteOff(&r.unsettled("7 uncertain")[0])); err != nil {
 				r.Fatal(err)

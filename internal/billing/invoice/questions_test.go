@@ -19,7 +19,6 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/machine"
 
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	contracts "github.com/weir-relay/weir/internal/trial/metronome/sandbox"
 )
 
@@ -232,7 +231,7 @@ func TestQuestionEndsWhenItsItemsAreRejected(t *testing.T) {
 	k.Interval = hour
 	r.round(k)
 	r.asks("no_subscription cus_typo 5")
-	dropped := machine.Refusal{Identity: item.Identity, Cause: machine.Cause{Code: reconcile.UnknownCustomer}}
+	dropped := machine.Refusal{Identity: item.Identity, Code: reconcile.UnknownCustomer}
 	ok(r.store.Report(t.Context(), machine.Destination{Exporter: "stripe", Mode: "test"}, []machine.Refusal{dropped}))
 	r.due()
 	r.round(k)
@@ -255,7 +254,7 @@ func TestUnsentUsageIsNamedByItsKind(t *testing.T) {
 		INSERT INTO weir.usage (tenant_key, meter, value, at)
 		SELECT tenant_key, 'tokens', 900, now() - CASE tenant_key WHEN 'recent' THEN interval '5 minutes' ELSE '1 day' END
 		  FROM weir.customers`)
-	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+	ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 	r.round(r.answering())
 	r.asks(product+" cus_flat 900", "no_subscription cus_none 900")
 	r.round(r.answering(freeusage.NoSubscription))

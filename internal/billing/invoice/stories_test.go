@@ -97,7 +97,7 @@ func TestSettledInCents(t *testing.T) {
 	}
 	rejected := func(r *rig) int64 {
 		item := r.claim(r.enqueue("500", hour), hour)
-		ok(r.store.Reject(r.Context(), []machine.Failure{{Ref: item.Ref(), Cause: machine.Cause{Code: "invalid"}}}))
+		ok(r.store.Reject(r.Context(), []machine.Failure{{Ref: item.Ref(), Code: "invalid"}}))
 		return item.ID
 	}
 	for name, tt := range map[string]struct {

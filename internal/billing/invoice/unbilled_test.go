@@ -5,7 +5,6 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
 	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
@@ -27,9 +26,9 @@ func TestUsageOfALineIsAddedUpOnce(t *testing.T) {
 		"a refund":          {verdict.Rejected, "items.rejected", "cus_1", "-70", "200 and a refund of 70"},
 		"an unknown amount": {verdict.Rejected, "items.rejected", "cus_1", "", "at least 200"},
 	} {
-		line := store.Stored{Unsettled: true, Lacks: decimal.NewFromInt(100)}
-		line.Line = feeds.Line{Customer: "cus_1", Aliases: []string{"alias"}}
-		line.Meter = "tokens"
+		line := store.Stored{Unsettled: true, Lacks: decimal.NewFromInt(100),
+			Customer: "cus_1", Aliases: []string{"alias"},
+			Meter: "tokens"}
 		line.Causes = []verdict.Cause{{Code: c.cause, Quantity: line.Lacks.Neg()}}
 		share := unbilled.Share{Customer: c.customer, Quantity: unbilled.QuantityOf(c.amount)}
 		parts := []unbilled.Part{{Meter: "tokens", Reason: c.reason, Share: share}}

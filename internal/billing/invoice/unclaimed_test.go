@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/count/pass"
 	"github.com/weir-relay/weir/internal/billing/frommetronome"
 	"github.com/weir-relay/weir/internal/billing/fromstripe"
 	"github.com/weir-relay/weir/internal/billing/periods"
@@ -54,7 +53,7 @@ func TestSweepFindsFreeSubscribers(t *testing.T) {
 		t.Helper()
 		r.db.Exec(t, `UPDATE weir.audits SET next_at = now(), result = result::jsonb - 'listed' WHERE kind ~ '^periods'`)
 		ok(learner.RunIfDue(t.Context()))
-		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+		ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 		r.round(k)
 		got := ""
 		for _, u := range ok(ledger.Part{DB: r.relay, Lane: "stripe"}.Unclaimed(t.Context())) {
@@ -89,7 +88,7 @@ func (r *rig) reportsFree(learner periods.Learner, sweep func(), want string) {
 	ok(learner.RunIfDue(r.Context()))
 	for range 2 {
 		ok(0, count.RepeatLevels(r.Context(), r.relay, "used"))
-		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(r.Context()))
+		ok(0, (&count.Counter{DB: r.relay}).Once(r.Context()))
 	}
 	sweep()
 	got := ""
@@ -131,11 +130,11 @@ func TestSentLevelOfATenantThatTurnsFreeIsNoProblem(t *testing.T) {
 	r.db.Exec(t, `INSERT INTO weir.customers VALUES ('stuck', 'stripe', $1, true)`, r.customer)
 	r.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('used', 'last', 'test', '0');
 		INSERT INTO weir.usage (tenant_key, meter, value, at) VALUES ('stuck', 'used', 12, now() - interval '3 days')`)
-	ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+	ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 	k := r.keeper(fullKey, 0)
 	r.reportsFree(periods.Learner{Provider: fromstripe.Of(r.exporter).Subscriptions(), Allowance: k.Reads}, func() {
 		r.db.Exec(t, `UPDATE weir.windows SET next_at = now() WHERE rows = 0`)
-		ok(0, (&count.Counter{Cutter: pass.Cutter{DB: r.relay}}).Once(t.Context()))
+		ok(0, (&count.Counter{DB: r.relay}).Once(t.Context()))
 		r.db.Exec(t, `UPDATE weir.windows SET first_at = first_at - interval '2 days' WHERE rows = 0`)
 		r.round(k)
 	}, "")

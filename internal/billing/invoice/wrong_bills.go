@@ -87,10 +87,10 @@ func (b wrongBill) offer(p *problem.Case) {
 			causes = append(causes, "not carried: "+l.PolicyNote)
 		}
 		d := problem.Decision{
-			Subject: problem.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter},
-			Amount:  l.Open().String(),
-			Text:    sanitize.Line("Period from " + l.Start.UTC().Format("2 Jan") + ": " + strings.Join(causes, "; ")),
-			Args:    problem.Args{"lane": l.Lane, "customer": l.Customer, "invoice": l.Invoice, "meter": l.Meter},
+			Lane: l.Lane, Customer: l.Customer, Meter: l.Meter,
+			Amount: l.Open().String(),
+			Text:   sanitize.Line("Period from " + l.Start.UTC().Format("2 Jan") + ": " + strings.Join(causes, "; ")),
+			Args:   problem.Args{"lane": l.Lane, "customer": l.Customer, "invoice": l.Invoice, "meter": l.Meter},
 		}
 		if l.Missed().IsZero() {
 			p.Offer(d, payers.Waive, payers.SettledByHand)
@@ -214,7 +214,7 @@ func wrongBills(lines []store.Stored) (bills []wrongBill) {
 		if l.Settling {
 			continue
 		}
-		of := wrongBill{Subject: problem.Subject{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter}, fault: otherDifference}
+		of := wrongBill{Lane: l.Lane, Customer: l.Customer, Meter: l.Meter, fault: otherDifference}
 		for _, c := range l.Causes {
 			if _, named := lineFaults[c.Code]; named || c.Code == onVoid || c.Code == onDraft {
 				of.fault = c.Code

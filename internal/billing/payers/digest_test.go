@@ -217,7 +217,7 @@ func TestCountingWaitsForNoFirstCopy(t *testing.T) {
 	w.exec(`INSERT INTO accounts VALUES ('a', 'a', true)`)
 	w.use("a", "tokens", -2*time.Hour, 1)
 	w.mirror.Wake = make(chan struct{}, 1)
-	counter := &count.Counter{Cutter: pass.Cutter{DB: w.pool}, Prepare: w.mirror.Prepare, Prepared: w.mirror.Prepared}
+	counter := &count.Counter{DB: w.pool, Prepare: w.mirror.Prepare, Prepared: w.mirror.Prepared}
 	w.must(counter.Once(t.Context()))
 	waits, err := fetch.Value[bool](t.Context(), w.pool, "read the window",
 		`SELECT total = 1 AND held IS NULL AND next_at <= now() FROM weir.windows`)

@@ -42,7 +42,7 @@ func TestWhoOwesItsPast(t *testing.T) {
 			w.use("a", "tokens", -7*time.Hour, 3000)
 			w.use("b", "tokens", -7*time.Hour, 21000)
 			w.learn()
-			w.must((&count.Counter{Cutter: pass.Cutter{DB: w.pool}}).Once(t.Context()))
+			w.must((&count.Counter{DB: w.pool}).Once(t.Context()))
 			w.say(-5*time.Hour, c.change)
 			w.use("b", "tokens", -4*time.Hour, 5)
 			w.learn()

@@ -373,7 +373,7 @@ func TestPaidSubscriptionWithoutThePrice(t *testing.T) {
 	w.bills("")
 	since := w.zero.Add(-2 * day)
 	planOf := func(customer string) (ledger.Plan, bool) {
-		return ledger.Plan{Customer: customer, Since: since, Kind: freeusage.Kind{Plan: []string{"prod_" + customer}}}, true
+		return ledger.Plan{Customer: customer, Since: since, Plan: []string{"prod_" + customer}}, true
 	}
 	part := ledger.Part{DB: w.pool, Lane: "stripe"}
 	w.must(part.NoteUnpriced(t.Context(), []string{"a", "b", "c", "unpaid"}, true, planOf, freeusage.Answers{"prod_unpaid"}))

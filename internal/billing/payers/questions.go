@@ -93,11 +93,12 @@ func questionText(questions []problem.Case) string {
 		}
 		amounts[kind] = append(amounts[kind], fmt.Sprintf("%s `%s` of %s", units.Thousands(fmt.Sprint(q.Amount)), q.Meter, whose))
 	}
-	text := "No invoice will bill some usage, and nobody has said that it is free."
+	var text strings.Builder
+	text.WriteString("No invoice will bill some usage, and nobody has said that it is free.")
 	for _, kind := range kinds {
-		text += " " + kind + ": " + strings.Join(amounts[kind], ", ") + "."
+		text.WriteString(" " + kind + ": " + strings.Join(amounts[kind], ", ") + ".")
 	}
-	return sanitize.Line(text)
+	return sanitize.Line(text.String())
 }
 
 func questionFix(questions []problem.Case, given freeusage.Answers) string {

@@ -27,7 +27,7 @@ ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
 // quarantineFor enqueues an item that Stripe refuses at once for its customer.
 func (r *rig) quarantineFor(customer string) int64 {
 	id := r.enqueue(usage{customer: customer, meter: "tokens", value: "3"})
-	failure := machine.Hold{Ref: r.claim(id)[0].Ref(), Cause: machine.Cause{Code: "customer_not_found", Detail: "none"}}
+	failure := machine.Hold{Ref: r.claim(id)[0].Ref(), Code: "customer_not_found", Detail: "none"}
 	if _, err := r.store.Quarantine(r.Context(), []machine.Hold{failure}); err != nil {
 		r.Fatal(err)
 	}

@@ -196,7 +196,7 @@ func TestCandidatesNeedMoreThanAValue(t *testing.T) {
 		r := newRig(t, sandbox.Config{})
 		r.send(usage{"cus_1", "tokens", "5", minute})
 		item := r.claim(r.enqueue(usage{"cus_1", "tokens", "3", minute}))[0]
-		if _, err := r.store.Reject(t.Context(), []machine.Failure{{Ref: item.Ref(), Cause: machine.Cause{Code: "http_400"}}}); err != nil {
+		if _, err := r.store.Reject(t.Context(), []machine.Failure{{Ref: item.Ref(), Code: "http_400"}}); err != nil {
 			t.Fatal(err)
 		}
 		r.foreign(usage{"cus_1", "tokens", "3", minute})

@@ -5,14 +5,13 @@ import (
 
 	"github.com/weir-relay/weir/internal/billing/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
-	"github.com/weir-relay/weir/machine"
 )
 
 func TestFingerprintIgnoresTheOrderOfItems(t *testing.T) {
 	of := func(ids ...int64) string {
 		f := Comparison{Bucket: &compare.Bucket{}}
 		for _, id := range ids {
-			f.Bucket.Add(&lane.Shard{}, compare.Share{Ref: machine.Ref{ID: id}})
+			f.Bucket.Add(&lane.Shard{}, compare.Share{ID: id})
 		}
 		return f.Fingerprint("acknowledge")
 	}

@@ -101,7 +101,7 @@ func (f *Findings) Cases(provider string, most int64, now time.Time) (all []prob
 }
 
 func (f *Findings) differingHours(provider string, most int64) problem.Case {
-	var examples string
+	var examples strings.Builder
 	next := "Run `weir reconcile list` to see which."
 	for i, d := range f.Oldest {
 		who := []string{"In one, " + provider, "; in another, it"}[i]
@@ -111,12 +111,12 @@ func (f *Findings) differingHours(provider string, most int64) problem.Case {
 		amount := fmt.Sprintf("%s `%s`", units.Thousands(d.Surplus.Abs().String()), d.Meter)
 		switch {
 		case d.Refusal != "":
-			examples += who + " may have dropped " + amount + " (" + d.Refusal + ")"
+			examples.WriteString(who + " may have dropped " + amount + " (" + d.Refusal + ")")
 			next = "`weir reconcile` says what to do."
 		case d.Surplus.IsNegative():
-			examples += who + " lacks " + amount
+			examples.WriteString(who + " lacks " + amount)
 		default:
-			examples += who + " has " + amount + " more"
+			examples.WriteString(who + " has " + amount + " more")
 		}
 	}
 	hours := units.Agreeing(f.Differ, "hour differs", "hours differ")
@@ -124,7 +124,7 @@ func (f *Findings) differingHours(provider string, most int64) problem.Case {
 		hours = "At least " + hours
 	}
 	first := f.Oldest[0]
-	p := HoursDiffer.New(examples+". "+next, "%s from %s's sums.", hours, provider)
+	p := HoursDiffer.New(examples.String()+". "+next, "%s from %s's sums.", hours, provider)
 	p.Subject = problem.Subject{Meter: first.Meter, Customer: first.Customer}
 	p.Amount = first.Surplus.Abs().String()
 	p.By = &first.Closes

@@ -73,7 +73,7 @@ func report(r *rig, id int64) {
 	if err := r.pool.QueryRow(r.Context(), `SELECT identity FROM weir.outbox WHERE id = $1`, id).Scan(&identity); err != nil {
 		r.Fatal(err)
 	}
-	ids, err := r.store.Report(r.Context(), machine.Destination{Exporter: "stripe", Mode: "test"}, []machine.Refusal{{Identity: [32]byte(identity), Cause: machine.Cause{Code: "meter_event_customer_not_found"}}})
+	ids, err := r.store.Report(r.Context(), machine.Destination{Exporter: "stripe", Mode: "test"}, []machine.Refusal{{Identity: [32]byte(identity), Code: "meter_event_customer_not_found"}})
 	if err != nil || len(ids) != 1 {
 		r.Fatalf("report: %v, %v", ids, err)
 	}
@@ -185,7 +185,7 @@ func TestCancellationOfARejectedItem(t *testing.T) {
 	r.deliver(cancel)
 	r.accept(cancel)
 	to := machine.Destination{Exporter: items[0].Exporter, Mode: items[0].Mode}
-	refusals := []machine.Refusal{{Identity: items[0].Identity, Cause: machine.Cause{Code: "invalid"}}}
+	refusals := []machine.Refusal{{Identity: items[0].Identity, Code: "invalid"}}
 	if _, err := machine.NewStore(r.pool, machine.DefaultPolicy()).Report(t.Context(), to, refusals); err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func TestReportOvertakesARepair(t *testing.T) {
 	w.round()
 	w.db.Exec(t, `UPDATE weir.drifts SET next_check_at = now()`)
 	planned := w.examine(reconcile.Query{})
-	refusal := machine.Refusal{Identity: w.items[0].Identity, Cause: machine.Cause{Code: "no_meter"}}
+	refusal := machine.Refusal{Identity: w.items[0].Identity, Code: "no_meter"}
 	if _, err := w.store.Report(t.Context(), machine.Destination{Exporter: "stripe", Mode: "test"}, []machine.Refusal{refusal}); err != nil {
 		t.Fatal(err)
 	}

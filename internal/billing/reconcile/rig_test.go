@@ -185,7 +185,7 @@ func (r *rig) doubt(u usage, arrived bool) int64 {
 	if arrived {
 		r.deliver(items)
 	}
-	_, err := r.store.Doubt(r.Context(), []machine.Failure{{Ref: items[0].Ref(), Cause: machine.Cause{Code: "timeout"}}})
+	_, err := r.store.Doubt(r.Context(), []machine.Failure{{Ref: items[0].Ref(), Code: "timeout"}})
 	if err != nil {
 		r.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func (r *Reconciler) Search(ctx context.Context, ids map[int64]bool, maxRequests
 				continue
 			}
 			to := map[Verdict]machine.State{Counted: machine.Accepted, NotCounted: machine.Pending}[f.Verdict]
-			proven[it.ID] = Proven{Recovery: machine.Recovery{Ref: it.Ref(), Identity: it.Identity, To: to, Why: f.Why}, Verdict: f.Verdict}
+			proven[it.ID] = Proven{Ref: it.Ref(), Identity: it.Identity, To: to, Why: f.Why, Verdict: f.Verdict}
 		}
 	}
 	return proven, made, nil

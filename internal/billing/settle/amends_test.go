@@ -25,7 +25,7 @@ func TestLinesThatFallAfterACarry(t *testing.T) {
 		next := anyPlan()
 		invoiced := r.Int64N(200)
 		used := r.Int64N(200)
-		debt := row{Debt: settle.Debt{Lined: true, Amount: units(used - invoiced), Own: new(own.quote(units(invoiced)))}}
+		debt := row{Lined: true, Amount: units(used - invoiced), Own: new(own.quote(units(invoiced)))}
 		debt.Rebillable = debt.Amount
 		debt.Cause = settle.Late
 		overcharge := own.cents(invoiced) - own.cents(used)
@@ -34,8 +34,8 @@ func TestLinesThatFallAfterACarry(t *testing.T) {
 		for period := 0; period < 4 && debt.state != settle.Asking; period++ {
 			found := r.Int64N(400)
 			span := settle.Span{Start: now, End: now.Add(day)}
-			open := settle.Opening{Place: settle.Place{Closes: span.End}, Quote: next.quote(units(found))}
-			open.Start = now
+			open := settle.Opening{Closes: span.End, Quote: next.quote(units(found)),
+				Start: now}
 			a := settle.Account{Debts: append([]settle.Debt{debt.Debt}, lines...), Open: &open}
 			var carried decimal.Decimal
 			for range 2 {

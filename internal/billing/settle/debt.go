@@ -179,7 +179,7 @@ func (d *Debt) ownLine(amount decimal.Decimal, b balance) Line {
 		return paid
 	}
 	if !d.Lined && own.Decided.Add(amount).IsNegative() { // it corrects another line's usage, in any tier
-		return Line{Price: Price{Currency: own.Currency, Tiers: []Tier{{Unit: own.dearest()}}}, Off: own.Off}
+		return Line{Currency: own.Currency, Tiers: []Tier{{Unit: own.dearest()}}, Off: own.Off}
 	}
 	// Tiers begin again with each price, but the customer doesn't pay for a period's dear ones twice. The first 1,000
 	// cost 5 cents and further ones 1. If 1,000 were dropped and the new line bills 2,000, the debt is worth 1 cent each.
@@ -215,7 +215,7 @@ func (d *Debt) carryLine(amount decimal.Decimal, b balance) (Line, bool) {
 		return Line{}, false
 	}
 	rate, _ := b.cost.QuoRem(b.carried, 12)
-	paid := Line{Price: Price{Currency: d.Own.Currency, Tiers: []Tier{{Unit: rate}}}}
+	paid := Line{Currency: d.Own.Currency, Tiers: []Tier{{Unit: rate}}}
 	return paid, stays.Mul(rate).LessThanOrEqual(d.Own.worth(d.settled(b).Add(amount)))
 }
 

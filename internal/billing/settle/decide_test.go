@@ -11,9 +11,9 @@ import (
 func TestCorrectionOfFreeUsageIsNoRefund(t *testing.T) {
 	two := decimal.NewFromInt(2)
 	three := decimal.NewFromInt(3)
-	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: two}, {Unit: three}}}}}
+	price := Quote{Tiers: []Tier{{UpTo: two}, {Unit: three}}}
 	debt := Debt{
-		Gap: Gap{Place: Place{Cause: Dropped}, Beside: three}, Amount: one, Rebillable: one, Own: &price,
+		Cause: Dropped, Beside: three, Amount: one, Rebillable: one, Own: &price,
 		Decisions: []Decision{{WrittenOff: two, Free: two, Intent: Waived}},
 	}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
@@ -26,16 +26,16 @@ func TestCorrectionOfFreeUsageIsNoRefund(t *testing.T) {
 // A dropped peak at 2 cents was carried at 1 cent. The period's own peak then rose by 34, which are billed twice.
 func TestCorrectionOfACarryIsCreditedAtItsRate(t *testing.T) {
 	at := func(cents int64) Quote {
-		return Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: decimal.NewFromInt(cents)}}}}}
+		return Quote{Tiers: []Tier{{Unit: decimal.NewFromInt(cents)}}}
 	}
 	carried := decimal.NewFromInt(396)
 	owed := decimal.NewFromInt(362)
 	now := time.Now()
 	debt := Debt{
-		Gap: Gap{Place: Place{Cause: Dropped}}, Amount: owed, Rebillable: owed, Own: new(at(2)),
+		Cause: Dropped, Amount: owed, Rebillable: owed, Own: new(at(2)),
 		Decisions: []Decision{{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}},
 	}
-	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day / 2)}, Quote: at(1)}
+	open := &Opening{Start: now, Closes: now.Add(day / 2), Quote: at(1)}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, made := Decide(Account{Debts: []Debt{debt}, Open: open}, policy, now)
 	if verdicts[0].State != Settled || !made[0].Carried.Equal(owed.Sub(carried)) {
@@ -46,17 +46,17 @@ func TestCorrectionOfACarryIsCreditedAtItsRate(t *testing.T) {
 // A dropped peak of 396 was carried on its period's last day. The peak then rose by 34, too late for the invoice.
 // So the invoice is right, and neither difference may reach the next line or a person.
 func TestCarriedPeakShrinksOnItsOwnLine(t *testing.T) {
-	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
+	price := Quote{Tiers: []Tier{{Unit: one}}}
 	carried := decimal.NewFromInt(396)
 	gain := decimal.NewFromInt(34)
 	now := time.Now()
 	period := Place{Cause: Dropped, Period: now.Add(-30 * day), Closes: now.Add(-time.Hour)}
 	carry := Decision{At: now.Add(-day), Carried: carried, Cost: decimal.NewNullDecimal(carried), Intent: Waived}
-	gap := Debt{Gap: Gap{Place: period, Peak: true}, Amount: carried.Sub(gain), Own: &price, Decisions: []Decision{carry}}
+	gap := Debt{Place: period, Peak: true, Amount: carried.Sub(gain), Own: &price, Decisions: []Decision{carry}}
 	gap.Rebillable = gap.Amount
-	line := Debt{Lined: true, Amount: gain, Rebillable: gain, Own: &price}
-	line.Cause = Late
-	line.Used = Span{Start: now.Add(-10 * day), End: period.Closes}
+	line := Debt{Lined: true, Amount: gain, Rebillable: gain, Own: &price,
+		Cause: Late,
+		Used:  Span{Start: now.Add(-10 * day), End: period.Closes}}
 	ended := &Opening{Obstacle: noSubscription}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, made := Decide(Account{Debts: []Debt{gap, line}, Open: ended}, policy, now)
@@ -90,7 +90,7 @@ func TestPeriodIsKnownBeforeItsInvoice(t *testing.T) {
 func TestDroppedCreditIsNoUsageOfItsPeriod(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	change := start.Add(day)
-	s := Survey{Now: change, History: History{Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}}
+	s := Survey{Now: change, Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}
 	dropped := Place{Cause: Dropped, Period: start, Closes: change.Add(day)}
 	s.Add(Usage{At: start, Amount: decimal.NewFromInt(8)}, dropped)
 	s.Add(Usage{At: start, Amount: decimal.NewFromInt(-82), From: "an invoice"}, dropped)
@@ -109,7 +109,7 @@ func TestLevelThatMissedAChangeCountsOnce(t *testing.T) {
 	for _, tt := range []struct{ late, gain, reached, owed int64 }{
 		{161, 71, 0, 161}, {80, 30, 0, 120}, {80, 0, 0, 80}, {80, 0, 70, 80}, {80, 0, 85, 85},
 	} {
-		s := Survey{Now: change, History: History{Level: true, Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}}
+		s := Survey{Now: change, Level: true, Subscriptions: []Subscription{{Terms: []Term{{End: change}}}}}
 		p := Place{Cause: Uninvoiced, Period: start, Closes: change.Add(day), flexible: true}
 		s.Add(Usage{At: start, Amount: decimal.NewFromInt(90)}, p)
 		old := s.Add(Usage{At: start.Add(time.Hour), Amount: decimal.NewFromInt(tt.late), PassedOn: true}, p)
@@ -127,7 +127,7 @@ func TestLevelThatMissedAChangeCountsOnce(t *testing.T) {
 func TestFailedCreditOfPartlyFreeUsageIsGivenAgain(t *testing.T) {
 	n := decimal.NewFromInt
 	at := func(quantity int64) Quote {
-		return Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: n(100)}, {Unit: one}}}, Quantity: n(quantity)}}
+		return Quote{Tiers: []Tier{{UpTo: n(100)}, {Unit: one}}, Quantity: n(quantity)}
 	}
 	now := time.Now()
 	made := func(days time.Duration, carried, free int64) Decision {
@@ -136,13 +136,13 @@ func TestFailedCreditOfPartlyFreeUsageIsGivenAgain(t *testing.T) {
 			Cost: decimal.NewNullDecimal(n(carried)),
 		}
 	}
-	source := Debt{Lined: true, Amount: n(3), Rebillable: n(3), Own: new(at(95))}
-	source.Cause = Late
-	source.Decisions = []Decision{made(40, 5, 5), made(10, -5, -2)}
+	source := Debt{Lined: true, Amount: n(3), Rebillable: n(3), Own: new(at(95)),
+		Cause:     Late,
+		Decisions: []Decision{made(40, 5, 5), made(10, -5, -2)}}
 	source.Decisions[1].Floor = n(105)
 	source.Decisions[1].Onto = new(at(105).Line)
-	line := Debt{Lined: true, Invoiced: n(20), Gap: Gap{CarriedIn: n(-5), Used: Span{Start: now.Add(-30 * day), End: now}}}
-	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(30 * day)}, Quote: at(200)}
+	line := Debt{Lined: true, Invoiced: n(20), CarriedIn: n(-5), Used: Span{Start: now.Add(-30 * day), End: now}}
+	open := &Opening{Start: now, Closes: now.Add(30 * day), Quote: at(200)}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, got := Decide(Account{Debts: []Debt{source, line}, Open: open}, policy, now)
 	if verdicts[0].State != Settled || !got[0].Carried.Equal(n(-5)) {
@@ -157,11 +157,11 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 		"usage at three times its price":     {first: 3, debt: 500, invoiced: 800, credit: -1000},
 		"a credit that was partly worthless": {first: 0, debt: -500, invoiced: 900, credit: -100},
 	} {
-		quote := Quote{Line: Line{Price: Price{Tiers: []Tier{{UpTo: n(1000), Unit: n(tt.first)}, {Unit: one}}}, Quantity: n(3000)}}
+		quote := Quote{Tiers: []Tier{{UpTo: n(1000), Unit: n(tt.first)}, {Unit: one}}, Quantity: n(3000)}
 		a := Account{Debts: []Debt{{Lined: true, Amount: n(tt.debt), Rebillable: n(tt.debt), Own: &quote}}}
 		a.Debts[0].Cause = Late
 		decide := func(now time.Time) Decision {
-			a.Open = &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: quote}
+			a.Open = &Opening{Start: now, Closes: now.Add(day), Quote: quote}
 			_, made := Decide(a, Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}, now)
 			a.Debts[0].Decisions = append(a.Debts[0].Decisions, made[0])
 			return made[0]
@@ -178,17 +178,17 @@ func TestAmendsAreWorthWhatWasOverpaid(t *testing.T) {
 
 // An account that doesn't balance carries nothing, but still gives credits, and takes a carry back.
 func TestUnbalancedAccountTakesACarryBack(t *testing.T) {
-	price := Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}}}
+	price := Quote{Tiers: []Tier{{Unit: one}}}
 	now := time.Now()
-	late := Debt{Lined: true, Amount: one, Rebillable: one, Own: &price}
-	late.Cause = Late
+	late := Debt{Lined: true, Amount: one, Rebillable: one, Own: &price,
+		Cause: Late}
 	credited := late
 	credited.Credited = true
 	credited.Decisions = []Decision{{At: now, Carried: one, Cost: decimal.NewNullDecimal(one), Intent: Waived}}
 	credit := late
 	credit.Amount = one.Neg()
 	credit.Rebillable = one.Neg()
-	open := &Opening{Place: Place{Term: Term{Start: now}, Closes: now.Add(day)}, Quote: price}
+	open := &Opening{Start: now, Closes: now.Add(day), Quote: price}
 	policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(one)}
 	verdicts, made := Decide(Account{Debts: []Debt{late, credited, credit}, Open: open, Unbalanced: true}, policy, now)
 	if verdicts[0].State != Asking || !made[0].Empty() || made[1].Carried.IntPart() != -1 || made[2].Carried.IntPart() != -1 {
@@ -201,10 +201,9 @@ func TestKeyThatIsSentAgainIsOwedOnce(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	change := start.Add(day)
 	end := change.Add(day)
-	s := Survey{Now: end.Add(day), History: History{
-		Lines:         []Invoiced{{Span: Span{Start: change, End: end}, Period: start}},
-		Subscriptions: []Subscription{{Renewed: end, Periods: []Item{{Start: end}}}},
-	}}
+	s := Survey{Now: end.Add(day),
+		Lines:         []Invoiced{{Start: change, End: end, Period: start}},
+		Subscriptions: []Subscription{{Renewed: end, Periods: []Item{{Start: end}}}}}
 	gap := s.Add(Usage{At: start, Amount: one}, Place{Cause: Unprorated, Period: start, Closes: end})
 	count := func(at time.Time, n int64) Count {
 		return Count{Windows: []time.Time{at}, Amount: decimal.NewFromInt(n)}
@@ -219,7 +218,7 @@ func TestKeyThatIsSentAgainIsOwedOnce(t *testing.T) {
 func TestSurplusOfOneGapCoversAnother(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	change := start.Add(day)
-	s := Survey{Now: change, History: History{Subscriptions: []Subscription{{Renewed: start, Terms: []Term{{End: change}}}}}}
+	s := Survey{Now: change, Subscriptions: []Subscription{{Renewed: start, Terms: []Term{{End: change}}}}}
 	n := decimal.NewFromInt
 	dropped := Place{Cause: Unprorated, Period: start, Closes: change.Add(day)}
 	first := s.Add(Usage{At: start, Amount: n(3)}, dropped)
@@ -257,9 +256,9 @@ func TestVolumeDiscountCountsEarlierCarries(t *testing.T) {
 		"dropped and carried": {earlier: carry(900, 4500), more: 200, asks: true},
 	} {
 		amount := n(tt.more).Add(tt.earlier.Carried).Add(tt.earlier.WrittenOff)
-		debt := Debt{Lined: tt.billed > 0, Amount: amount, Rebillable: amount, Decisions: []Decision{tt.earlier}}
-		debt.Own = &Quote{Line: Line{Price: price, Quantity: n(tt.billed)}}
-		debt.Cause = Dropped
+		debt := Debt{Lined: tt.billed > 0, Amount: amount, Rebillable: amount, Decisions: []Decision{tt.earlier},
+			Own:   &Quote{Price: price, Quantity: n(tt.billed)},
+			Cause: Dropped}
 		if debt.Lined {
 			debt.Cause = Late
 		}

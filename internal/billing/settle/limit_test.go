@@ -25,9 +25,9 @@ func TestVerdictNamesALimitThatIsTooLow(t *testing.T) {
 		"a person's anyway": {owed: 101, cause: Late, findings: Findings{MeterGuessed: true}},
 	} {
 		amount := decimal.NewFromInt(tt.owed)
-		debt := Debt{Lined: tt.cause == Late, Amount: amount, Rebillable: amount, Findings: tt.findings}
-		debt.Cause = tt.cause
-		debt.Own = &Quote{Line: Line{Price: Price{Tiers: []Tier{{Unit: one}}}, Quantity: decimal.NewFromInt(500)}}
+		debt := Debt{Lined: tt.cause == Late, Amount: amount, Rebillable: amount, Findings: tt.findings,
+			Cause: tt.cause,
+			Own:   &Quote{Tiers: []Tier{{Unit: one}}, Quantity: decimal.NewFromInt(500)}}
 		decide := func(limit int64) Verdict {
 			policy := Policy{Carry: true, Limit: decimal.NewNullDecimal(decimal.NewFromInt(limit))}
 			policy.Choices = map[Cause]Choice{tt.cause: tt.choice}

@@ -19,7 +19,7 @@ func TestWindowThatSentNothingBelongsToItsGap(t *testing.T) {
 	second := start.Add(day)
 	third := start.Add(2 * day)
 	end := start.Add(7 * day)
-	s := Survey{Now: end.Add(-time.Hour), History: History{
+	s := Survey{Now: end.Add(-time.Hour),
 		Meter: "seats",
 		Known: Span{Start: start, End: end},
 		Subscriptions: []Subscription{{
@@ -30,8 +30,7 @@ func TestWindowThatSentNothingBelongsToItsGap(t *testing.T) {
 				{Meter: "seats", Price: "a", Next: "b", Kind: PricedTerm, Start: start, End: second, PeriodEnd: end},
 				{Meter: "seats", Price: "b", Next: "c", Kind: PricedTerm, Start: start, End: third, PeriodEnd: end},
 			},
-		}},
-	}}
+		}}}
 	add := func(at time.Time, amount int64) *Gap {
 		u := Usage{At: at, Amount: decimal.NewFromInt(amount)}
 		return s.Add(u, s.Place(u))
@@ -55,7 +54,7 @@ func TestWindowThatSentNothingBelongsToItsGap(t *testing.T) {
 func TestPeriodCoversOnlyWhatItHasRepeated(t *testing.T) {
 	start := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	change := start.Add(day)
-	s := Survey{Now: change, History: History{Subscriptions: []Subscription{{Renewed: start, Terms: []Term{{End: change}}}}}}
+	s := Survey{Now: change, Subscriptions: []Subscription{{Renewed: start, Terms: []Term{{End: change}}}}}
 	place := Place{Cause: Uninvoiced, Period: start, Closes: change.Add(day), flexible: true}
 	first := s.Add(Usage{At: start, Amount: decimal.NewFromInt(52)}, place)
 	second := s.Add(Usage{At: change, Amount: decimal.NewFromInt(18)}, place)

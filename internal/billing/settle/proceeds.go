@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -25,8 +26,8 @@ func CarryProceeds(debts []Debt) (all []Proceeds) {
 			continue
 		}
 		quantity := target.Invoiced.Add(target.Amount)
-		for j := len(debts) - 1; j >= 0; j-- {
-			carry := sumIn(debts[j].Decisions, target.Used)
+		for j, debt := range slices.Backward(debts) {
+			carry := sumIn(debt.Decisions, target.Used)
 			if !carry.Carried.IsPositive() {
 				continue
 			}

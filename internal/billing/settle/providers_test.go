@@ -60,8 +60,8 @@ func newStripe(w *world) provider {
 	rules := metering.Rules{AnyCustomer: func(string) bool { return true }, Behaviour: metering.Behaviour{}.WithDefaults()}
 	b := &stripeBooks{w: w, events: metering.NewWorld(metering.Scope{}, rules, seed, w.now)}
 	b.Books = invoicing.NewBooks(b.events, invoicing.Rules{
-		DraftDelay: time.Duration(w.Readings&1) * 25 * time.Minute,
-		Readings:   invoicing.Readings{LastInvoiceHasGrace: w.reading(1), EmptyTrialLines: w.reading(2)},
+		DraftDelay:          time.Duration(w.Readings&1) * 25 * time.Minute,
+		LastInvoiceHasGrace: w.reading(1), EmptyTrialLines: w.reading(2),
 	})
 	return b
 }
@@ -94,7 +94,7 @@ func (b *stripeBooks) subscribe(p plan, trial bool) {
 func (b *stripeBooks) change(act string, p plan) {
 	b.At(b.w.now, nil)
 	s := b.sub
-	t := ended{Term: settle.Term{Subscription: s.ID, End: b.w.now}, listed: b.w.now}
+	t := ended{Subscription: s.ID, End: b.w.now, listed: b.w.now}
 	switch act {
 	case "cancel", "leave":
 		must(b.Cancel(s, act == "cancel", false))
@@ -186,10 +186,9 @@ func (b *stripeBooks) lines() (all []line) {
 			}
 			if i == 0 || in.Lines[i-1].Price != shown.Price {
 				void := in.Status == invoicing.Void
-				all = append(all, line{name: shown.ID, trial: shown.Start.Before(s.TrialEnd), revoked: void, Invoiced: settle.Invoiced{
-					Subscription: s.ID, Price: shown.Price.ID, Span: settle.Span{Start: shown.Start, End: shown.End},
-					Period: in.Start, Fixed: in.FinalizedAt, Void: void,
-				}})
+				all = append(all, line{name: shown.ID, trial: shown.Start.Before(s.TrialEnd), revoked: void,
+					Subscription: s.ID, Price: shown.Price.ID, Start: shown.Start, End: shown.End,
+					Period: in.Start, Fixed: in.FinalizedAt, Void: void})
 			}
 			l := &all[len(all)-1]
 			l.Quantity = l.Quantity.Add(shown.Quantity.Decimal)
@@ -288,8 +287,8 @@ func (b *metronomeBooks) lines() (all []line) {
 		if in.Status == "DRAFT" || len(in.Items) == 0 {
 			continue
 		}
-		l := line{name: in.ID, revoked: in.Status == "VOID"}
-		l.Invoiced = settle.Invoiced{Subscription: in.Contract, Span: settle.Span{Start: in.From, End: in.To}, Period: in.From}
+		l := line{name: in.ID, revoked: in.Status == "VOID",
+			Subscription: in.Contract, Start: in.From, End: in.To, Period: in.From}
 		l.Void = l.revoked && !slices.ContainsFunc(b.invoices, func(o metronome.Invoice) bool { return o.Replaces == in.ID })
 		for _, it := range in.Items {
 			l.Quantity = l.Quantity.Add(units(int64(*it.Quantity)))

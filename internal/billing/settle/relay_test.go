@@ -171,8 +171,8 @@ func (w *world) compare() *settle.Survey {
 	s.Level = w.Aggregate == "last"
 	for _, l := range w.provider.lines() {
 		total, carried, credited := w.sent(l.Span)
-		d := settle.Debt{Lined: true, Void: l.revoked, Gap: settle.Gap{Name: l.name, Used: l.Span, CarriedIn: units(carried)}}
-		d.Place = settle.Place{Cause: settle.Late, Period: l.Period, Closes: l.End}
+		d := settle.Debt{Lined: true, Void: l.revoked, Name: l.name, Used: l.Span, CarriedIn: units(carried),
+			Place: settle.Place{Cause: settle.Late, Period: l.Period, Closes: l.End}}
 		d.Subscription = l.Subscription
 		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) }
 		switch {
@@ -248,8 +248,8 @@ func (r *row) missedItsEnd(it settle.Usage) bool {
 }
 
 func (p plan) quote(quantity decimal.Decimal) settle.Quote {
-	l := settle.Line{Quantity: quantity}
-	l.Tiers = []settle.Tier{{UpTo: units(p.UpTo), Unit: units(p.First)}}
+	l := settle.Line{Quantity: quantity,
+		Tiers: []settle.Tier{{UpTo: units(p.UpTo), Unit: units(p.First)}}}
 	if p.UpTo > 0 {
 		l.Tiers = append(l.Tiers, settle.Tier{Unit: units(p.Then), Flat: units(p.Fee)})
 	}

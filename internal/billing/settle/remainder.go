@@ -70,7 +70,7 @@ func (s *settlement) onlyRemainder() bool {
 	}
 	total := s.owed.Add(decimal.Max(waived, decimal.Zero))
 	if d.Lined {
-		return IsRemainder(total, d.Start, Invoiced{Span: Span{End: d.Closes}, Quantity: d.Invoiced})
+		return IsRemainder(total, d.Start, Invoiced{End: d.Closes, Quantity: d.Invoiced})
 	}
 	return total.LessThanOrEqual(d.Remainder)
 }

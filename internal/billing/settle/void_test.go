@@ -15,7 +15,7 @@ func TestUsageOfAVoidInvoice(t *testing.T) {
 		Meter:         "tokens",
 		Known:         Span{Start: start, End: now},
 		Subscriptions: []Subscription{{ID: "newer", Started: start, Renewed: start, Ended: cancelled, Periods: month}},
-		Lines:         []Invoiced{{Subscription: "newer", Span: Span{Start: start, End: cancelled}, Period: start, Void: true}},
+		Lines:         []Invoiced{{Subscription: "newer", Start: start, End: cancelled, Period: start, Void: true}},
 	}
 	used := Usage{At: start.Add(day)}
 	if p := h.Place(used, now).Under(Setup{}, now); p.Cause != Voided || p.Due {

@@ -8,7 +8,7 @@ import (
 )
 
 func part(meter, reason, tenant, amount string) Part {
-	return Part{Meter: meter, Reason: reason, Share: Share{Tenant: tenant, Quantity: QuantityOf(amount), Rows: 1}}
+	return Part{Meter: meter, Reason: reason, Tenant: tenant, Quantity: QuantityOf(amount), Rows: 1}
 }
 
 func TestLinesAddUpToTheirTotal(t *testing.T) {

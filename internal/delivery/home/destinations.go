@@ -116,7 +116,7 @@ func (d Destinations) with(name string, l Lane) []Lane {
 func (l Lane) destination() Lane {
 	place := map[string]string{}
 	maps.Copy(place, l.Place)
-	return Lane{Type: l.Type, Place: place, Keys: l.Keys, Scope: machine.Scope{Mode: live, Accounts: l.Accounts}}
+	return Lane{Type: l.Type, Place: place, Keys: l.Keys, Mode: live, Accounts: l.Accounts}
 }
 
 // Where describes where a lane sends, for people.

@@ -70,7 +70,7 @@ func TestOverdueJob(t *testing.T) {
 func TestSharedJob(t *testing.T) {
 	db := pgtest.Migrated(t)
 	relay := func() (*Runner, func(result error, want string)) {
-		j := &running{Job: Job{Name: "round", Failure: "it", Problem: Overdue, Grace: time.Hour, Shared: true}, log: slog.New(slog.DiscardHandler)}
+		j := &running{Name: "round", Failure: "it", Problem: Overdue, Grace: time.Hour, Shared: true, log: slog.New(slog.DiscardHandler)}
 		r := &Runner{DB: relaytest.Pool(t, db), jobs: []*running{j}}
 		return r, func(result error, want string) {
 			t.Helper()

@@ -196,11 +196,12 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 
 // mentions reports whether the condition, the mark or a payload names a column.
 func (e Entry) mentions(column string) bool {
-	sql := e.Pending + " " + e.AfterMove
+	var sql strings.Builder
+	sql.WriteString(e.Pending + " " + e.AfterMove)
 	for _, item := range e.Items {
-		sql += " " + item.Payload
+		sql.WriteString(" " + item.Payload)
 	}
-	return hasWord(sql, column)
+	return hasWord(sql.String(), column)
 }
 
 func hasWord(sql, column string) bool {

@@ -139,7 +139,7 @@ func TestPackedItemsAreConfirmedAndRejected(t *testing.T) {
 	var refusals []machine.Refusal
 	identities, err := fetch.Values[[]byte](t.Context(), db.Pool(), "read", `SELECT identity FROM weir.packed('{3,4}')`)
 	for _, identity := range identities {
-		refusals = append(refusals, machine.Refusal{Identity: [32]byte(identity), Cause: machine.Cause{Code: "no_meter"}})
+		refusals = append(refusals, machine.Refusal{Identity: [32]byte(identity), Code: "no_meter"})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ SELECT tenant_key, subject_ref, mode, payload || jsonb_build_object('timestamp',
 	}
 
 	first, _ := machine.ParseIdentifier(identifier)
-	ids, err := store.Report(t.Context(), to, []machine.Refusal{{Identity: first, Cause: machine.Cause{Code: "no_meter"}}})
+	ids, err := store.Report(t.Context(), to, []machine.Refusal{{Identity: first, Code: "no_meter"}})
 	if err != nil || !slices.Equal(ids, []int64{1}) {
 		t.Errorf("rejected %v: %v", ids, err)
 	}

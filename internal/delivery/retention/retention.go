@@ -129,7 +129,7 @@ func (w *sweep) page(ctx context.Context, old *Old, after, upTo int64) (removed 
 
 // Count counts the old items among the first most items, or among all if that is 0. It changes nothing.
 func Count(ctx context.Context, store purge.Store, rule purge.Retention, most int) (Old, error) {
-	w := sweep{place: place{Rule: rule}, store: store, dry: true}
+	w := sweep{Rule: rule, store: store, dry: true}
 	old, _, err := w.walk(ctx, rule.Keep, new(int64), most)
 	return old, err
 }

@@ -50,7 +50,7 @@ func text(t *testing.T, db *pgtest.DB, sql string) (s string) {
 }
 
 func everyState() (sql string) {
-	for _, state := range strings.Fields("pending uncertain rejected quarantined abandoned accepted confirmed") {
+	for state := range strings.FieldsSeq("pending uncertain rejected quarantined abandoned accepted confirmed") {
 		sql += items(1, "a", state, 100, 41)
 	}
 	return sql
@@ -121,7 +121,7 @@ func TestEveryTableHasItsRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, tables, _ := strings.Cut(string(doc), "## All tables")
-	for _, table := range strings.Fields(text(t, pgtest.Migrated(t), `
+	for table := range strings.FieldsSeq(text(t, pgtest.Migrated(t), `
 SELECT string_agg(relname, ' ') FROM pg_class WHERE relnamespace = 'weir'::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition`)) {
 		if !strings.Contains(tables, "`"+table+"`") {
 			t.Errorf("docs/reference/schema.md doesn't say what keeps weir.%s from growing", table)

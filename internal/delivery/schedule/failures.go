@@ -51,7 +51,7 @@ type failures struct {
 func (s *failures) of(who subject, name string, began, now time.Time) *record {
 	r := s.records[who]
 	if r == nil {
-		r = &record{Isolated: Isolated{Key: name, Since: now}, firstSent: began}
+		r = &record{Key: name, Since: now, firstSent: began}
 		if len(s.records) < recordsBound {
 			s.records[who] = r
 		}

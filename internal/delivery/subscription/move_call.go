@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/delivery/handover"
-	"github.com/weir-relay/weir/machine"
 )
 
 // moveTimeout ends a move whose settings' SQL hangs.
@@ -180,8 +179,8 @@ func (q request) call(ctx context.Context, db DB, sql string, arguments []any, r
 	results = slices.Concat([]any{&r.place, &r.outcome, &r.reached, &r.ids, &r.lanes, &r.took}, results)
 	began := time.Now()
 	err := q.desk.Offer(handover.Job{
-		Enqueuing: machine.Enqueuing{SQL: sql, Args: arguments, Into: results},
-		IDs:       func() []int64 { return r.byLane()[q.lane] },
+		SQL: sql, Args: arguments, Into: results,
+		IDs: func() []int64 { return r.byLane()[q.lane] },
 	})
 	if errors.Is(err, handover.ErrNotRun) {
 		err = queryRow(ctx, db, results, sql, arguments...)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/trial/measure"
@@ -80,20 +81,21 @@ const (
 )
 
 func (p *Phase) String() string {
-	text := fmt.Sprintf("%s: %.0f s, %d pages, %.1f s of CPU in Postgres and %.1f in the relay, %d MiB, %d requests",
-		p.Name, p.Seconds, p.total().Pages, p.total().CPU, p.RelayCPU, p.MaxRSS>>20, p.Requests)
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("%s: %.0f s, %d pages, %.1f s of CPU in Postgres and %.1f in the relay, %d MiB, %d requests",
+		p.Name, p.Seconds, p.total().Pages, p.total().CPU, p.RelayCPU, p.MaxRSS>>20, p.Requests))
 	if p.Latency.Count > 0 {
-		text += fmt.Sprintf(", p50 %.1f ms", p.Latency.P50)
+		text.WriteString(fmt.Sprintf(", p50 %.1f ms", p.Latency.P50))
 	}
 	if p.Kills > 0 {
-		text += fmt.Sprintf(", %d kills", p.Kills)
+		text.WriteString(fmt.Sprintf(", %d kills", p.Kills))
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Jobs)) {
 		if j := p.Jobs[name]; j.CPU > p.total().CPU/20 {
-			text += fmt.Sprintf("; %s %.2f s", name, j.CPU)
+			text.WriteString(fmt.Sprintf("; %s %.2f s", name, j.CPU))
 		}
 	}
-	return text
+	return text.String()
 }
 
 // phase returns nil for one that was left out.

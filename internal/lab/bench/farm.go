@@ -36,8 +36,9 @@ func (f *farm) start(ctx context.Context, o measure.Options, n int, poll bool, p
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("usage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[1]s:\n    %s\ndatabases:\n",
-		measure.WeirLane, strings.ReplaceAll(measure.StripeLane(provider, 64), "\n", "\n    "))
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf("usage: {meters: {requests: {lane: %s}}}\nlanes:\n  %[1]s:\n    %s\ndatabases:\n",
+		measure.WeirLane, strings.ReplaceAll(measure.StripeLane(provider, 64), "\n", "\n    ")))
 	var server *postgres.Cluster
 	for i := range n {
 		if i == 0 || !poll {
@@ -59,10 +60,10 @@ func (f *farm) start(ctx context.Context, o measure.Options, n int, poll bool, p
 		}
 		f.DeferFunc(pool.Close)
 		f.pools = append(f.pools, pool)
-		text += fmt.Sprintf("  %s: {url: %q, poll: %t}\n", name, url, poll)
+		text.WriteString(fmt.Sprintf("  %s: {url: %q, poll: %t}\n", name, url, poll))
 	}
 	config := filepath.Join(dir, "weir.yaml")
-	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(config, []byte(text.String()), 0o600); err != nil {
 		return err
 	}
 	if f.relay, err = process.StartListening(process.Options{Program: o.Program, Config: config, Home: dir, Log: o.Log}); err == nil {

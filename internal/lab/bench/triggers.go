@@ -118,12 +118,13 @@ func MeasureTriggers(ctx context.Context, o TriggersOptions) (_ *Triggers, err e
 }
 
 func (r *rig) followTables(ctx context.Context, conn *pgx.Conn) error {
-	sql := `CREATE TABLE public.accounts (id bigint PRIMARY KEY, team bigint); INSERT INTO public.accounts VALUES (1, 1);`
+	var sql strings.Builder
+	sql.WriteString(`CREATE TABLE public.accounts (id bigint PRIMARY KEY, team bigint); INSERT INTO public.accounts VALUES (1, 1);`)
 	for _, table := range comparedTables {
-		sql += strings.ReplaceAll(followedTableSQL, "@", table)
+		sql.WriteString(strings.ReplaceAll(followedTableSQL, "@", table))
 	}
 	// An application's session has the server's settings, not weir's.
-	if _, err := conn.Exec(ctx, sql+"RESET ALL", pgx.QueryExecModeSimpleProtocol); err != nil {
+	if _, err := conn.Exec(ctx, sql.String()+"RESET ALL", pgx.QueryExecModeSimpleProtocol); err != nil {
 		return err
 	}
 	if err := r.WriteSettings(fmt.Sprintf("database: {url: %q}", r.URL) + followedSettings); err != nil {

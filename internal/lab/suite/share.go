@@ -78,7 +78,7 @@ func loadsOf(module string, packages []string, record map[test]float64) (all []l
 		}
 		long := slices.Concat(slices.Collect(maps.Values(byFile))...)
 		slices.Sort(long)
-		rest := load{test: test{Package: path}, seconds: packageSeconds}
+		rest := load{Package: path, seconds: packageSeconds}
 		for _, t := range recorded {
 			if t.Package == path && !slices.Contains(long, t.Test) {
 				rest.seconds += record[t]
@@ -86,7 +86,7 @@ func loadsOf(module string, packages []string, record map[test]float64) (all []l
 		}
 		all = append(all, rest)
 		for _, name := range slices.Compact(long) {
-			l := load{test: test{Package: path, Test: name}, seconds: unrecordedSeconds}
+			l := load{Package: path, Test: name, seconds: unrecordedSeconds}
 			if seconds, ok := record[l.test]; ok {
 				l.seconds = seconds
 			}

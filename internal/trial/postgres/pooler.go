@@ -77,7 +77,8 @@ func (p *Pooler) start(ctx context.Context, program string, as account, o Pooler
 		return err
 	}
 	config, users := filepath.Join(p.folder.path, poolerName+".ini"), filepath.Join(p.folder.path, "users")
-	text := fmt.Sprintf(`[databases]
+	var text strings.Builder
+	text.WriteString(fmt.Sprintf(`[databases]
 * = host=%s port=%s
 [pgbouncer]
 listen_addr = 127.0.0.1
@@ -88,16 +89,16 @@ auth_file = %s
 pool_mode = %s
 default_pool_size = 40
 max_client_conn = 1000
-`, host, port, p.port, users, o.Mode)
+`, host, port, p.port, users, o.Mode))
 	for _, name := range slices.Sorted(maps.Keys(o.Settings)) {
-		text += name + " = " + o.Settings[name] + "\n"
+		text.WriteString(name + " = " + o.Settings[name] + "\n")
 	}
 	quote := strings.NewReplacer(`"`, `""`)
 	var known strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(o.Users)) {
 		fmt.Fprintf(&known, "\"%s\" \"%s\"\n", quote.Replace(name), quote.Replace(o.Users[name]))
 	}
-	if err := errors.Join(p.folder.hand(filepath.Base(config), text), p.folder.hand(filepath.Base(users), known.String())); err != nil {
+	if err := errors.Join(p.folder.hand(filepath.Base(config), text.String()), p.folder.hand(filepath.Base(users), known.String())); err != nil {
 		return err
 	}
 	log, err := p.folder.root.OpenFile(poolerName+".log", os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)

@@ -21,7 +21,7 @@ import (
 
 // replaceCommand returns weir replace, which sends rejected items again, and replaces items with corrected ones.
 func replaceCommand() *kit.Command {
-	r := &replacement{selection: selection{act: admin.Replace}}
+	r := &replacement{act: admin.Replace}
 	c := &kit.Command{
 		Use:   "replace [ID|IDENTIFIER…]",
 		Short: "Rejected or wrong items: send a copy, which you can correct",

@@ -68,7 +68,7 @@ func read(ctx context.Context, db *admin.Database, meters []string) (*Cutovers, 
 		c.Schedules = append(c.Schedules, newest)
 		for i, s := range stored[name] {
 			if !s.Same(newest) {
-				c.Changes = append(c.Changes, Change{Database: db.All[i].Label, Meter: name, Effect: cutover.Effect{Changed: true, Amount: "0"}})
+				c.Changes = append(c.Changes, Change{Database: db.All[i].Label, Meter: name, Changed: true, Amount: "0"})
 			}
 		}
 	}

@@ -125,10 +125,9 @@ func withTable(all []doubtedAudit, table follow.Comparison) []doubtedAudit {
 	i := slices.IndexFunc(all, func(a doubtedAudit) bool { return a.Source == store.Own && a.Meter == table.Meter })
 	if i < 0 {
 		i = len(all)
-		all = append(all, doubtedAudit{Audit: report.Audit{
+		all = append(all, doubtedAudit{
 			Source: store.Own, Meter: table.Meter,
-			Value: "0", CountedValue: "0", Total: "0", Emitted: "0", Corrected: "0", ItemsValue: "0", AcceptedValue: "0",
-		}})
+			Value: "0", CountedValue: "0", Total: "0", Emitted: "0", Corrected: "0", ItemsValue: "0", AcceptedValue: "0"})
 	}
 	all[i].Tables = append(all[i].Tables, table)
 	return all

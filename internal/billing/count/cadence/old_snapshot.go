@@ -149,7 +149,7 @@ func (p *pacer) note(now Probing) (resting bool) {
 	first := p.holder == ""
 	p.holder = now.Holder
 	if first {
-		p.rest = rest{Arrivals: Arrivals{SendBy: now.At}} // a rest begins with a cut
+		p.rest = rest{SendBy: now.At} // a rest begins with a cut
 		return false
 	}
 	if now.CutAt.After(previous.At) { // that cut has seen all that the previous probe has

@@ -63,7 +63,7 @@ func newStory(t *testing.T, earlyMeters bool) *story {
 }
 
 func (s *story) addRelay() *relay {
-	r := &relay{Planner: Planner{Interval: time.Second, Sparing: time.Hour}}
+	r := &relay{Interval: time.Second, Sparing: time.Hour}
 	s.relays = append(s.relays, r)
 	return r
 }

@@ -23,7 +23,7 @@ func TestFlush(t *testing.T) {
 	pgtest.LongCore(t)
 	db := pgtest.Migrated(t)
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
-	c := &count.Counter{Cutter: pass.Cutter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Items: 2}, Interval: time.Millisecond}
+	c := &count.Counter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Items: 2, Interval: time.Millisecond}
 	c.SetSpan(3)
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -70,7 +70,7 @@ func TestFlushWarnsOfAnUnknownTenant(t *testing.T) {
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, grace) VALUES ('api', 'sum', 'test', '1 day')`)
 	db.Exec(t, `INSERT INTO weir.customers (tenant_key, exporter, customer) VALUES ('idle', 'stripe', 'cus_1')`)
 	db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('acme', 'api', 40)`)
-	c := &count.Counter{Cutter: pass.Cutter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters())}, Interval: time.Millisecond}
+	c := &count.Counter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Interval: time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { c.Run(ctx) })
@@ -122,7 +122,7 @@ func TestFlushSaysWhy(t *testing.T) {
 	if !says("no relay has counted the rows of usage") {
 		t.Error("it doesn't miss a relay")
 	}
-	c := &count.Counter{Cutter: pass.Cutter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Modes: map[string]string{"stripe": "live"}}, Interval: 10 * time.Millisecond}
+	c := &count.Counter{DB: pgtest.Open(t, db.URL(), machine.SessionParameters()), Modes: map[string]string{"stripe": "live"}, Interval: 10 * time.Millisecond}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()

@@ -147,7 +147,7 @@ func (l *large) committed(d division) {
 		return
 	}
 	if l.sum = nil; len(d.waiting) > 0 {
-		l.sum = &sum{grouped: grouped{ids: d.waiting}, done: make(chan struct{})}
+		l.sum = &sum{ids: d.waiting, done: make(chan struct{})}
 	}
 }
 

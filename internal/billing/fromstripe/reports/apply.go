@@ -35,7 +35,7 @@ func Apply(ctx context.Context, db reconcile.DB, from machine.Destination, repor
 	for _, e := range report.Errors {
 		for _, identity := range e.Identities {
 			if e.Code != duplicate {
-				named = append(named, machine.Refusal{Identity: identity, Cause: machine.Cause{Code: e.Code, Detail: e.Message}})
+				named = append(named, machine.Refusal{Identity: identity, Code: e.Code, Detail: e.Message})
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func apply(ctx context.Context, db reconcile.DB, from machine.Destination, repor
 			switch it.State {
 			case machine.Rejected:
 			case machine.Accepted:
-				refusals = append(refusals, machine.Refusal{Identity: it.Identity, Cause: machine.Cause{Code: e.Code, Detail: e.Message}})
+				refusals = append(refusals, machine.Refusal{Identity: it.Identity, Code: e.Code, Detail: e.Message})
 			case machine.Confirmed:
 				log.Error("stripe: error report names a confirmed item", "item", it.ID, "event", report.ID)
 				fallthrough

@@ -41,7 +41,7 @@ func TestReportBeforeRecovery(t *testing.T) {
 	r := newRig(t, sandbox.Config{})
 	item := r.claim("cus_gone", 1)
 	r.deliver(item)
-	if _, err := r.store.Doubt(t.Context(), []machine.Failure{{Ref: item.Ref(), Cause: machine.Cause{Code: "timeout"}}}); err != nil {
+	if _, err := r.store.Doubt(t.Context(), []machine.Failure{{Ref: item.Ref(), Code: "timeout"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.sandbox.Publish(t.Context()); err != nil {

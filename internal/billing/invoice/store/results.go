@@ -173,7 +173,7 @@ func notePricing(ctx context.Context, c *scope.Config, r *verdict.Result, known 
 	if r.Model == nil {
 		return nil
 	}
-	whole := &settle.Gap{Place: settle.Place{Cause: settle.Late, Period: r.Start, Closes: r.End}}
+	whole := &settle.Gap{Cause: settle.Late, Period: r.Start, Closes: r.End}
 	counts, err := c.Counts(ctx, r.Names(), r.Meter, []string{r.Model.TenantKey}, []*settle.Gap{whole})
 	r.Facts.Gap.Peak = counts != nil
 	return err

@@ -29,13 +29,13 @@ func TestLinesOfTwoReporters(t *testing.T) {
 		"the job's part hides an unsent item":  {500, 7, false, "differs unsent -7"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &Result{Line: feeds.Line{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity)}, Status: NotCompared}
+			r := &Result{Start: start, End: end, Drafted: end, Fixed: end, Quantity: decimal.NewFromInt(tt.quantity), Status: NotCompared}
 			line := newTally(r)
 			line.formula = ledger.Sum
 			line.reported = &reported{amount: decimal.NewFromInt(100), whole: tt.whole}
-			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, Usage: ledger.Usage{At: sent, Value: decimal.NewFromInt(10)}})
+			line.add(&ledger.Entry{State: machine.Accepted, Attempted: sent, Accepted: sent, At: sent, Value: decimal.NewFromInt(10)})
 			if tt.unsent != 0 {
-				line.add(&ledger.Entry{State: machine.Pending, Usage: ledger.Usage{At: sent, Value: decimal.NewFromInt(tt.unsent)}})
+				line.add(&ledger.Entry{State: machine.Pending, At: sent, Value: decimal.NewFromInt(tt.unsent)})
 			}
 			judgeShared(line, func(*feeds.Line) (feeds.Terms, error) { return feeds.Terms{}, nil })
 			got := string(r.Status)

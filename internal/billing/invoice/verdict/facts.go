@@ -142,7 +142,7 @@ func (l *LineFacts) Period() time.Time {
 // Invoiced returns what the line bills, for package settle.
 func (r *Result) Invoiced() settle.Invoiced {
 	l := settle.Invoiced{
-		Subscription: r.Subscription, Price: r.Price, Span: settle.Span{Start: r.Start, End: r.End},
+		Subscription: r.Subscription, Price: r.Price, Start: r.Start, End: r.End,
 		Period: r.Facts.Line.Period(), Fixed: r.Fixed, Quantity: r.Quantity, Swallowed: r.Facts.Swallowed,
 		Lacks: r.Shortfall(), Void: r.Void, Forgiven: r.Forgiven, Interim: r.Interim,
 	}

@@ -15,7 +15,7 @@ import (
 func TestAnUncertainItemIsTheLikelierCause(t *testing.T) {
 	end := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 	sent, five := end.Add(-time.Minute), decimal.NewFromInt(5)
-	r := &Result{Line: feeds.Line{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five}, Status: NotCompared}
+	r := &Result{Start: end.AddDate(0, -1, 0), End: end, Drafted: end, Fixed: end.Add(time.Hour), Quantity: five, Status: NotCompared}
 	line := newTally(r)
 	line.formula = ledger.Sum
 	usage := ledger.Usage{At: end.Add(-time.Hour), Value: five}

@@ -5,14 +5,13 @@ import (
 	"testing"
 
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Merged items count one by one, but have only the id of the item that stays.
 func TestCauseNamesAMergedItemOnce(t *testing.T) {
 	var c Cause
 	for _, id := range []int64{72, 72, 72, 9} {
-		c.add(&ledger.Entry{Item: machine.Item{ID: id}})
+		c.add(&ledger.Entry{ID: id})
 	}
 	if c.Items != 4 || !slices.Equal(c.Examples, []int64{9, 72}) {
 		t.Errorf("got %d items, such as %v", c.Items, c.Examples)

@@ -154,7 +154,7 @@ func (t *Tally) includeLastMinute(ended time.Time) {
 
 // addLacking adds usage of the line's windows that no item has.
 func (t *Tally) addLacking(why Code, value decimal.Decimal) {
-	t.add(&ledger.Entry{Usage: ledger.Usage{At: t.End.Add(-time.Nanosecond), Value: value}, Lacking: string(why)})
+	t.add(&ledger.Entry{At: t.End.Add(-time.Nanosecond), Value: value, Lacking: string(why)})
 }
 
 func (t *Tally) note(g group, it *ledger.Entry) {

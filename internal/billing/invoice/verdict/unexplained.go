@@ -61,7 +61,7 @@ func (t *Tally) unexplained(beside []decimal.Decimal, limit decimal.Decimal) dec
 	r := read(t)
 	sure, _ := t.choices()
 	missed := r.value(nil).Sub(r.value(sure))
-	line := settle.Invoiced{Span: settle.Span{End: t.End}, Quantity: decimal.Sum(t.Quantity, beside...)}
+	line := settle.Invoiced{End: t.End, Quantity: decimal.Sum(t.Quantity, beside...)}
 	if !settle.IsRemainder(missed, t.Facts.Missed.Start, line) {
 		limit = decimal.Zero
 	}

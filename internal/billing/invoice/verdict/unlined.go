@@ -55,7 +55,7 @@ func (r *Result) JudgeUnlined(g *settle.Gap) {
 	r.Facts.Line = LineFacts(r.Line)
 	r.Facts.Gap = *g
 	if !rule.Owed {
-		r.Facts.Gap = settle.Gap{Place: settle.Place{Cause: g.Cause}}
+		r.Facts.Gap = settle.Gap{Cause: g.Cause}
 		r.excuse(fmt.Sprintf("%s of usage is on no line: %s", g.Total, rule.Why))
 		return
 	}

@@ -189,9 +189,9 @@ func TestQueueLearnsWhatIsDueSoonest(t *testing.T) {
 			a.WakeAt(100+id, start.Add(time.Hour)) // full of what is far away
 		}
 		a.load([]timer{
-			{Wake: Wake{ID: 1}, when: start.Add(time.Second)},
-			{Wake: Wake{ID: 2}, when: start.Add(2 * time.Second)},
-			{Wake: Wake{ID: 3}, when: start.Add(3 * time.Second)},
+			{ID: 1, when: start.Add(time.Second)},
+			{ID: 2, when: start.Add(2 * time.Second)},
+			{ID: 3, when: start.Add(3 * time.Second)},
 		}, true, start)
 		if _, later, _ := a.Depth(); later != 3 {
 			t.Errorf("want 3 timers, got %d", later)
@@ -219,7 +219,7 @@ func TestQueueForgetsWhatIsGone(t *testing.T) {
 			}
 			asked := time.Now()
 			a.requeue(Wake{ID: 3}, asked)
-			a.load([]timer{{Wake: Wake{ID: 2}, when: time.Now()}}, false, asked)
+			a.load([]timer{{ID: 2, when: time.Now()}}, false, asked)
 			time.Sleep(time.Second)
 			wantIDs(t, a.Take(9, time.Now()), 2, 3)
 		})
@@ -242,7 +242,7 @@ func TestQueueKeepsNoTimerOfWhatCameToRest(t *testing.T) {
 	a.WakeAt(1, time.Now().Add(time.Minute))
 	a.Drop(1)
 	a.wakeBefore(Wake{ID: 1}, time.Now().Add(time.Minute))
-	a.load([]timer{{Wake: Wake{ID: 1}, when: time.Now()}, {Wake: Wake{ID: 2}, when: time.Now().Add(time.Hour)}}, false, time.Time{})
+	a.load([]timer{{ID: 1, when: time.Now()}, {ID: 2, when: time.Now().Add(time.Hour)}}, false, time.Time{})
 	a.LookedUp()
 	if _, later, _ := a.Depth(); later != 1 {
 		t.Errorf("want a timer for 2 alone, got %d", later)
@@ -257,7 +257,7 @@ func TestQueueKeepsNoTimerOfWhatCameToRest(t *testing.T) {
 func TestQueueSetsNoTimerForAnItemWithATurn(t *testing.T) {
 	q, now := New(3), time.Now()
 	q.Turn("key", Wake{ID: 1})
-	q.load([]timer{{Wake: Wake{ID: 1}, when: now}, {Wake: Wake{ID: 2}, when: now}}, false, now)
+	q.load([]timer{{ID: 1, when: now}, {ID: 2, when: now}}, false, now)
 	wantIDs(t, q.Take(9, now), 2)
 	wantIDs(t, q.Choose(9, func(string) int { return 9 }), 1)
 }

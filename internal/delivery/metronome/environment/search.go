@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/shopspring/decimal"
@@ -65,7 +66,7 @@ func (found result) compare(ev Event) lane.Found {
 	there := found.CustomerID == ev.CustomerID && found.EventType == ev.EventType && found.Timestamp.Truncate(time.Hour).Equal(ev.Timestamp.Truncate(time.Hour))
 	same := found.Timestamp.Equal(ev.Timestamp)
 	var value api.Number
-	var dimensions string
+	var dimensions strings.Builder
 	if found.Properties != nil { // the field is optional
 		ours, err := decimal.NewFromString(ev.Properties["value"])
 		same = json.Unmarshal(found.Properties["value"], &value) == nil && same && err == nil && value.Equal(ours)
@@ -74,7 +75,7 @@ func (found result) compare(ev Event) lane.Found {
 			if ours, has := ev.Properties[name]; name != "value" {
 				var theirs string
 				there = json.Unmarshal(property, &theirs) == nil && there && has && theirs == ours
-				dimensions += " " + name + "=" + theirs
+				dimensions.WriteString(" " + name + "=" + theirs)
 			}
 		}
 	}
@@ -82,8 +83,8 @@ func (found result) compare(ev Event) lane.Found {
 	case !same || !there:
 		kept := fmt.Sprintf("%s for %s on %s at %s", value, payload.Clip([]byte(found.CustomerID)), payload.Clip([]byte(found.EventType)),
 			found.Timestamp.UTC().Format(time.RFC3339))
-		if dimensions != "" {
-			kept += " with " + payload.Clip([]byte(dimensions[1:]))
+		if dimensions.String() != "" {
+			kept += " with " + payload.Clip([]byte(dimensions.String()[1:]))
 		}
 		return lane.Found{Verdict: proof.CannotTell, Kept: kept, Elsewhere: !there,
 			Value: decimal.NullDecimal{Decimal: value.Decimal, Valid: found.Properties != nil},

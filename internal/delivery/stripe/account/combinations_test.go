@@ -16,7 +16,7 @@ import (
 
 func reserve(t *testing.T, db *pgtest.DB, model string, limit int) bool {
 	t.Helper()
-	ev := &payload.Event{Meter: "m", Usage: payload.Usage{Customer: "cus_1", Dimensions: map[string]string{"model": model, "az": "ä<"}}}
+	ev := &payload.Event{Meter: "m", Customer: "cus_1", Dimensions: map[string]string{"model": model, "az": "ä<"}}
 	ok, err := (&Combinations{DB: relaytest.Pool(t, db)}).Reserve(t.Context(), payload.Test, ev, limit)
 	if err != nil {
 		t.Error(err)

@@ -54,7 +54,7 @@ func New(config Config) *Client {
 		HTTPClient:        c.HTTP,
 		LeveledLogger:     &sdk.LeveledLogger{Level: sdk.LevelNull},
 		MaxNetworkRetries: sdk.Int64(0),
-		EnableTelemetry:   sdk.Bool(false),
+		EnableTelemetry:   new(false),
 	}
 	if config.URL != "" {
 		backend.URL = sdk.String(config.URL)

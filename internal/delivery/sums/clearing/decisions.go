@@ -50,7 +50,7 @@ func (c *clearance) await(requests []lane.Request) {
 
 // giveUp leaves the buckets of requests to a person.
 func (c *clearance) giveUp(requests []lane.Request, why string) {
-	all := machine.Finding{At: c.Now, Exposed: c.Now, Cause: machine.Cause{Code: machine.CodeUnverified, Detail: why}}
+	all := machine.Finding{At: c.Now, Exposed: c.Now, Code: machine.CodeUnverified, Detail: why}
 	for _, q := range requests {
 		for _, k := range lane.KeysIn(c.old, q) {
 			all.IDs = append(all.IDs, c.old[k].ids...)
@@ -64,7 +64,7 @@ func (c *clearance) giveUp(requests []lane.Request, why string) {
 }
 
 func (c *clearance) leave(k lane.Key, b *oldBucket, code, why string) {
-	c.distrust = append(c.distrust, machine.Finding{IDs: b.ids, At: c.Now, Exposed: b.exposed, Cause: machine.Cause{Code: code, Detail: why}})
+	c.distrust = append(c.distrust, machine.Finding{IDs: b.ids, At: c.Now, Exposed: b.exposed, Code: code, Detail: why})
 	delete(c.old, k)
 }
 

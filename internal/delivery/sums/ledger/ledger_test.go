@@ -80,7 +80,7 @@ func (d database) cancel(it *machine.Item) {
 }
 
 func (d database) reject(it *machine.Item) *machine.Item {
-	refusals := []machine.Refusal{{Identity: it.Identity, Cause: machine.Cause{Code: "invalid"}}}
+	refusals := []machine.Refusal{{Identity: it.Identity, Code: "invalid"}}
 	_, err := d.store.Report(d.t.Context(), machine.Destination{Exporter: d.Lane, Mode: "test"}, refusals)
 	must(d.t, err)
 	return it

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 	"testing"
@@ -35,9 +36,7 @@ UPDATE weir.deliveries
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, value := range machine.SessionParameters() {
-		settings.RuntimeParams[name] = value
-	}
+	maps.Copy(settings.RuntimeParams, machine.SessionParameters())
 	conn, err := pgx.ConnectConfig(t.Context(), settings)
 	if err != nil {
 		t.Fatal(err)

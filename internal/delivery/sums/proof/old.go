@@ -51,21 +51,21 @@ func (h OldHour) judgeSum(s oldSums) OldFinding {
 	case h.awaitsCancel():
 		return OldFinding{Finding: finding(CannotTell, "%s; a cancellation has no outcome yet", why), Later: h.Moving}
 	case s.hasNoSurplus(), s.isEmpty(), s.addsNothing(), s.othersMakeIt():
-		return OldFinding{Finding: Finding{Verdict: NotCounted}}
+		return OldFinding{Verdict: NotCounted}
 	case h.Moving && s.mayStillTell():
 		return OldFinding{Finding: finding(CannotTell, "%s; more of the hour is on its way", why), Later: true}
 	case s.containsThem():
-		return OldFinding{Finding: Finding{Verdict: Counted, Why: why}}
+		return OldFinding{Verdict: Counted, Why: why}
 	case s.rising && s.surplus.IsPositive() && s.old.n == 1:
 		why += "; if a copy of the database has sent a part of it, recover it as accepted, and the rest shows as a drift"
 	}
-	return OldFinding{Finding: Finding{Verdict: CannotTell, Why: why}}
+	return OldFinding{Verdict: CannotTell, Why: why}
 }
 
 // judgeLevel is for a meter that keeps one event. An old one that it hides can't change the bill by arriving again.
 func (h OldHour) judgeLevel(formula ledger.Formula, found decimal.Decimal) OldFinding {
 	if found.IsZero() && h.Counted.Events == 0 || formula == ledger.Last && Shows(h.Counted, formula, found) {
-		return OldFinding{Finding: Finding{Verdict: NotCounted}}
+		return OldFinding{Verdict: NotCounted}
 	}
 	why := finding(CannotTell, "the provider has %s, and its meter keeps only one event of the hour", found)
 	return OldFinding{Finding: why, Later: h.Moving}

@@ -30,14 +30,12 @@ func drawPlain(seed uint64, provider Provider) *plan {
 	p.drawMoments(d)
 	p.rules = invoicing.Rules{
 		DraftDelay: pick(d, 0, 0, 16*time.Minute), Grace: pick(d, time.Hour, time.Hour, 3*time.Hour), EventDelay: pick(d, 0, 30*time.Second),
-		Readings: invoicing.Readings{
-			CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), BareInvoiceItems: d.oneIn(4),
-			WholePeriodLines: d.oneIn(4), LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), OldestItemBills: d.oneIn(2),
-			EmptyTrialLines: d.oneIn(2), OldEvents: d.oneIn(2),
-		},
+		CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), BareInvoiceItems: d.oneIn(4),
+		WholePeriodLines: d.oneIn(4), LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), OldestItemBills: d.oneIn(2),
+		EmptyTrialLines: d.oneIn(2), OldEvents: d.oneIn(2),
 	}
 	if provider == Metronome {
-		p.rules = invoicing.Rules{Grace: pick(d, usualGrace, usualGrace, usualGrace, time.Hour, 2*usualGrace), Readings: invoicing.Readings{QuantityDecimal: true}}
+		p.rules = invoicing.Rules{Grace: pick(d, usualGrace, usualGrace, usualGrace, time.Hour, 2*usualGrace), QuantityDecimal: true}
 	}
 	p.drawRuns(d)
 	p.drawMeters(d)

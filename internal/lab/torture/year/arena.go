@@ -64,7 +64,7 @@ func (a *Arena) newWorld(seed uint64, s Story) *world {
 	w := &world{
 		plan: draw(seed, s), server: a.Server, program: a.options.Program, proposals: a.proposals,
 		limits: map[meter]int64{}, found: map[string]bool{}, suspect: map[*bill]bool{},
-		person: person{called: map[difference]bool{}, insisted: map[*line]bool{}, refunded: map[*line]int64{}},
+		called: map[difference]bool{}, insisted: map[*line]bool{}, refunded: map[*line]int64{},
 		result: Result{Calls: map[string]int{}},
 	}
 	w.bills = w.allBills()

@@ -19,12 +19,10 @@ func draw(seed uint64, s Story) *plan {
 	p := &plan{Story: s, dice: d, lag: pick(d, 0, 40*time.Second, time.Minute), view: seed%3 != 0}
 	p.rules = invoicing.Rules{
 		DraftDelay: pick(d, 0, 0, 10*time.Minute), Grace: time.Hour, EventDelay: pick(d, 0, 30*time.Second),
-		Readings: invoicing.Readings{
-			CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), OldEvents: d.oneIn(2),
-			LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), EmptyTrialLines: d.oneIn(2),
-			WholePeriodLines: seed%5 == 0, RemovedUnderItem: seed%2 == 0, RemovedIsProration: seed%4 == 0,
-			DeletedUnlisted: seed%7 == 3,
-		},
+		CutAtSecond: d.oneIn(2), BoundInEarlier: d.oneIn(2), QuantityDecimal: d.oneIn(2), OldEvents: d.oneIn(2),
+		LastInvoiceHasGrace: d.oneIn(2), FreezeOnlyChanged: d.oneIn(2), EmptyTrialLines: d.oneIn(2),
+		WholePeriodLines: seed%5 == 0, RemovedUnderItem: seed%2 == 0, RemovedIsProration: seed%4 == 0,
+		DeletedUnlisted: seed%7 == 3,
 	}
 	if s.Metronome {
 		p.rules = invoicing.Rules{Grace: day}

@@ -73,7 +73,7 @@ func Lines(ctx context.Context, c *scope.Config, lines []verdict.Result, b *feed
 // They aren't if retention has removed some, or if another job reports a part, as around a cutover.
 func AccountsForAll(ctx context.Context, c *scope.Config, of *verdict.Result, in feeds.Span, now time.Time) (bool, error) {
 	line := verdict.Result{
-		Line:  feeds.Line{Customer: of.Customer, Start: in.Start, End: in.End, Drafted: now, Fixed: now},
+		Customer: of.Customer, Start: in.Start, End: in.End, Drafted: now, Fixed: now,
 		Meter: of.Meter,
 		Facts: verdict.Facts{Formula: of.Facts.Formula},
 	}

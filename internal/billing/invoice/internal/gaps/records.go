@@ -147,9 +147,8 @@ func (c *Surveyor) read(ctx context.Context, customers []string, since time.Time
 // survey returns an account's history, and its recorded gaps.
 func (all *records) survey(a verdict.Account) *settle.Survey {
 	m := all.meters[a.Meter]
-	s := &settle.Survey{Now: all.now, History: settle.History{
-		Meter: m.ID, Level: m.Formula == ledger.Last, Drafts: all.drafts[a.Customer], Known: all.Events.Covered(),
-	}}
+	s := &settle.Survey{Now: all.now,
+		Meter: m.ID, Level: m.Formula == ledger.Last, Drafts: all.drafts[a.Customer], Known: all.Events.Covered()}
 	for _, r := range all.stored[a.Customer] {
 		switch {
 		case !settle.MayMatch(r.Meter, a.Meter): // a meter that is unknown has no name

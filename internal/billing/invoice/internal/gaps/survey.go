@@ -210,7 +210,7 @@ func (s *survey) add(u *unlinedUsage) {
 	}
 	if a.results[g] == nil {
 		a.results[g] = &verdict.Result{
-			Line:   feeds.Line{Customer: it.Customer, Aliases: s.aliases[it.Customer], Item: it.Meter + "/" + g.Name, MeterID: a.Meter},
+			Customer: it.Customer, Aliases: s.aliases[it.Customer], Item: it.Meter + "/" + g.Name, MeterID: a.Meter,
 			Meter:  it.Meter,
 			Causes: []verdict.Cause{{}},
 			Facts:  verdict.Facts{Meter: it.Meter, Formula: s.meters[it.Meter].Formula, Question: u.question},

@@ -11,7 +11,6 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/internal/delivery/sums/proof"
-	"github.com/weir-relay/weir/machine"
 )
 
 // Whatever was counted and whatever wasn't, no verdict is ever wrong, and a bucket that agrees has no uncertain item in
@@ -28,7 +27,7 @@ func TestVerdictsAreNeverWrong(t *testing.T) {
 		for id := range random.Int64N(4) {
 			second += random.Int64N(2)
 			u := ledger.Event{Value: decimal.New(random.Int64N(9)-3, -int32(random.IntN(2))), At: unix(second)}
-			b.Add(&lane.Shard{}, Share{Ref: machine.Ref{ID: id}, Event: u})
+			b.Add(&lane.Shard{}, Share{ID: id, Event: u})
 			truth.Add(u)
 		}
 		counted := map[int64]bool{}

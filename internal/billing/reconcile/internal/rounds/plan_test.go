@@ -2,6 +2,7 @@ package rounds
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 	"testing"
@@ -36,9 +37,7 @@ SELECT 'stripe', 'test', 'm', i % 5000, date_bin('1 hour', now(), '2000-01-01Z')
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, value := range machine.SessionParameters() {
-		settings.RuntimeParams[name] = value
-	}
+	maps.Copy(settings.RuntimeParams, machine.SessionParameters())
 	conn, err := pgx.ConnectConfig(t.Context(), settings)
 	if err != nil {
 		t.Fatal(err)
