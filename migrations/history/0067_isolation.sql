@@ -1,9 +1,12 @@
 ALTER INDEX weir.outbox_pkey SET (fillfactor = 100);
 ALTER INDEX weir.deliveries_pkey SET (fillfactor = 100);
 ALTER INDEX weir.deliveries_awaiting_idx SET (fillfactor = 100);
-CREATE SEQUENCE IF NOT EXISTS weir.usage_memory_since OWNED BY weir.usage_memory.since;
+CREATE SEQUENCE IF NOT EXISTS weir.usage_memory_since;
 
 -- weir:after-objects
+
+-- By now the sequence has the table's owner, also if an administrator migrates.
+ALTER SEQUENCE weir.usage_memory_since OWNED BY weir.usage_memory.since;
 
 DO $$
 DECLARE
