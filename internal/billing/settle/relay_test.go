@@ -172,7 +172,7 @@ func (w *world) compare() *settle.Survey {
 	for _, l := range w.provider.lines() {
 		total, carried, credited := w.sent(l.Span)
 		d := settle.Debt{Lined: true, Void: l.revoked, Name: l.name, Used: l.Span, CarriedIn: units(carried),
-			Place: settle.Place{Cause: settle.Late, Period: l.Period, Closes: l.End}}
+			Cause: settle.Late, Period: l.Period, Closes: l.End}
 		d.Subscription = l.Subscription
 		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) }
 		switch {
