@@ -97,3 +97,31 @@ func TestManyMigrateAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// A migration that waits for a table names the application's transaction, and not its own lock on weir.migrations.
+func TestBlockedNamesTheApplication(t *testing.T) {
+	t.Parallel()
+	db := released(t)
+	conn, err := pgx.Connect(t.Context(), db.URL()+"&application_name=shop")
+	succeeds(t, err)
+	defer conn.Close(t.Context())
+	var tx pgx.Tx
+	begin := func() {
+		tx, err = conn.Begin(t.Context())
+		succeeds(t, err)
+		_, err = tx.Exec(t.Context(), `LOCK weir.usage IN ROW EXCLUSIVE MODE`)
+		succeeds(t, err)
+	}
+	begin()
+	var holders []string
+	succeeds(t, migrations.UpWith(t.Context(), db.URL(), migrations.Options{LockTimeout: 50 * time.Millisecond, Blocked: func(holder string) {
+		holders = append(holders, holder)
+		succeeds(t, tx.Rollback(t.Context()))
+		if len(holders) == 1 { // the next transaction is younger than the migration's
+			begin()
+		}
+	}}))
+	if len(holders) != 2 || !strings.HasSuffix(holders[1], "application shop") {
+		t.Errorf("got %q", holders)
+	}
+}

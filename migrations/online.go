@@ -66,7 +66,8 @@ const heldSQL = `
   JOIN pg_class c ON c.oid = l.relation AND c.relnamespace = to_regnamespace('weir') AND c.relkind IN ('r', 'p')
   LEFT JOIN pg_stat_activity a ON a.pid = l.pid
  WHERE l.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-   AND l.granted`
+   AND l.granted
+   AND c.relname <> 'migrations'` // the migration holds that lock itself
 
 const oldestSQL = `
 SELECT CASE WHEN l.pid IS NULL THEN 'a prepared transaction'

@@ -135,7 +135,7 @@ func namesOf(publications []sweeping) string {
 var createsTable = regexp.MustCompile(`(?m)^CREATE TABLE (?:IF NOT EXISTS )?(weir\.\w+) \(`)
 
 // tablesAfter returns the tables that a database with the given version lacks, as far as EXCEPT must name them.
-func tablesAfter(version int64) (tables []string) {
+func tablesAfter(version int64) []string {
 	var statements []string
 	if version == 0 {
 		for _, o := range currentSource().tables() {
@@ -146,6 +146,10 @@ func tablesAfter(version int64) (tables []string) {
 			statements = append(statements, s.Additions...)
 		}
 	}
+	return tablesIn(statements)
+}
+
+func tablesIn(statements []string) (tables []string) {
 	for _, match := range createsTable.FindAllStringSubmatch(strings.Join(statements, "\n"), -1) {
 		tables = append(tables, match[1])
 	}

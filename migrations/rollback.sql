@@ -4,7 +4,8 @@ DO $$
 BEGIN
     IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'forgotten') THEN
         RAISE EXCEPTION 'old events wait for your decision, and the previous release can''t bill them: '
-                        'bill or dismiss them with weir usage settle --why forgotten, and try again';
+                        'bill or dismiss them with weir usage settle --why forgotten, and try again'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 END
 $$;
@@ -47,7 +48,8 @@ DROP FUNCTION weir.zero_for_null CASCADE;
 DO $$
 BEGIN
     IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'forgotten') THEN
-        RAISE EXCEPTION 'an old event has just arrived: run weir usage settle --why forgotten, and try again';
+        RAISE EXCEPTION 'an old event has just arrived: run weir usage settle --why forgotten, and try again'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 END
 $$;

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -147,4 +148,20 @@ func readFile(t *testing.T, file string) string {
 	text, err := os.ReadFile(file)
 	succeeds(t, err)
 	return string(text)
+}
+
+// A function of the user's may have the name of one of weir's.
+func TestUpgradeDropsNoNamesake(t *testing.T) {
+	t.Parallel()
+	db := released(t)
+	db.Exec(t, `CREATE FUNCTION weir.refuse_earlier_release(int) RETURNS int LANGUAGE sql RETURN 1;
+		CREATE FUNCTION weir.clip(int, int) RETURNS int LANGUAGE sql RETURN 2`)
+	if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "42725") {
+		t.Fatalf("want a refusal, since the upgrade changes that function; got %v", err)
+	}
+	db.Exec(t, `ALTER FUNCTION weir.refuse_earlier_release(int) RENAME TO mine`)
+	succeeds(t, migrations.Up(t.Context(), db.URL()))
+	if got := one[int](t, db, `SELECT weir.mine(0) + weir.clip(0, 0)`); got != 3 {
+		t.Errorf("got %d", got)
+	}
 }

@@ -3,6 +3,7 @@ package migrations
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -81,11 +82,21 @@ END
 $$`
 
 // versionOfStructure returns the version from which Up goes on. A structure from before weir.applied_source doesn't say its
-// version. It passes for the first, since the steps up to there can be repeated on any of those.
+// version. It passes for that of the last step whose tables it has, since the later steps can be repeated.
 func versionOfStructure(ctx context.Context, db Queryer) (int64, error) {
 	const step = "read the version of the structure"
-	if says, err := fetch.Value[bool](ctx, db, step, `SELECT to_regclass('weir.applied_source') IS NOT NULL`); !says {
-		return 1, err
+	present, err := fetch.Values[string](ctx, db, step,
+		`SELECT 'weir.' || relname FROM pg_class WHERE relnamespace = 'weir'::regnamespace`)
+	if err != nil {
+		return 0, err
 	}
-	return fetch.Value[int64](ctx, db, step, `SELECT version FROM weir.applied_source`)
+	if slices.Contains(present, "weir.applied_source") {
+		return fetch.Value[int64](ctx, db, step, `SELECT version FROM weir.applied_source`)
+	}
+	for _, s := range slices.Backward(steps()) {
+		if tables := tablesIn(s.Additions); len(tables) > 0 && slices.Contains(present, tables[0]) {
+			return s.Version, nil
+		}
+	}
+	return 1, nil
 }

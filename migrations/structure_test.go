@@ -83,3 +83,18 @@ func TestStructureWithCopiedRowsIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// The steps that give grants to earlier roles don't run again on a structure that has its grants.
+func TestStructureWithGrantsGetsNoMore(t *testing.T) {
+	pgtest.Long(t)
+	t.Parallel()
+	original := released(t)
+	role(t, original, `GRANT SELECT, UPDATE ON weir.deliveries TO %s`)
+	dump, err := client(t, original, "", "pg_dump", "--schema-only")
+	succeeds(t, err)
+	db := pgtest.New(t)
+	succeeds(t, psql(t, db, dump))
+	succeeds(t, migrations.Up(t.Context(), db.URL()))
+	succeeds(t, migrations.Up(t.Context(), original.URL()))
+	sameStructure(t, structure(t, db), structure(t, original))
+}

@@ -6,6 +6,7 @@ DECLARE
     rights     jsonb;         -- the owner and the grants of each function and view
     ours       text[];        -- the objects that this transaction may drop
     listed     text[] := '{}'; -- the objects of the source
+    namesakes  regprocedure[];
     earlier    regprocedure;
     triggers   text[] := '{}'; -- the statements that replace or drop triggers
     to_lock    regclass[] := '{}';
@@ -54,9 +55,12 @@ FOR o IN SELECT * FROM (VALUES
 ) source (kind, name, sql) LOOP
     listed := listed || (o.kind || ' ' || o.name);
     IF o.kind = 'function' THEN
-        SELECT bool_and(pg_get_functiondef(oid) = left(o.sql, -1) || E'\n') INTO same
+        SELECT bool_or(pg_get_functiondef(oid) = left(o.sql, -1) || E'\n'), array_agg(oid) INTO same, namesakes
           FROM pg_proc WHERE proname = o.name::name AND pronamespace = 'weir'::regnamespace;
-        IF NOT same THEN
+        IF NOT same AND cardinality(namesakes) > 1 THEN
+            RAISE EXCEPTION 'weir can''t tell which of % is its own: rename yours, or move it to another schema, and migrate again',
+                            array_to_string(namesakes, ' and ') USING ERRCODE = 'ambiguous_function';
+        ELSIF NOT same THEN
             BEGIN
                 EXECUTE o.sql;
                 same := to_regproc('weir.' || o.name) IS NOT NULL; -- other arguments make a second function of that name

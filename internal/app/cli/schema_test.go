@@ -7,7 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/app/doctor"
 )
 
-// What somebody has dropped isn't "up to date": migrate up prints the statement that restores it, also where it has many lines.
+// What somebody has dropped isn't "up to date": migrate up prints the statement for a part of a table, and restores
+// any other object.
 func TestMigrateUpSaysWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
@@ -19,10 +20,9 @@ func TestMigrateUpSaysWhatIsMissing(t *testing.T) {
 	if strings.Contains(r.stdout, "up to date") {
 		t.Errorf("got %s", r.stdout)
 	}
-	found := diagnose(c, exitFindings, "--offline")
-	expect(t, found, "schema objects", doctor.Fail, "function refuse_update")
 
 	db.Exec(t, `CREATE UNIQUE INDEX deliveries_identity_idx ON weir.deliveries (identity_hash)`)
+	expect(t, diagnose(c, exitFindings, "--offline"), "schema objects", doctor.Fail, "function refuse_update")
 	c.run("migrate", "up").wants(exitOK, "function refuse_update", "trigger immutable of outbox", "weir migrate roles")
 	c.run("migrate", "up").wants(exitOK, "up to date")
 }
