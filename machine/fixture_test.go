@@ -75,8 +75,13 @@ func (f *fixture) stage(db queryRower, in intent) (id int64) {
 		in.mapping = "1"
 	}
 	err := db.QueryRow(f.Context(), `
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, exporter, order_key, source, quarantine_reason)
-VALUES ('tenant', $1, 'test', $3, '{"value": 1}', $2, nullif($4, ''), nullif($5, ''), nullif($6, '')) RETURNING id`,
+WITH added AS (
+    INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, exporter, order_key, source, quarantine_reason)
+    VALUES ('tenant', $1, 'test', $3, '{"value": 1}', $2, nullif($4, ''), nullif($5, ''), nullif($6, ''))
+        ON CONFLICT DO NOTHING
+    RETURNING id
+)
+SELECT coalesce((TABLE added), (SELECT id FROM weir.by_identity(weir.identity('tenant', 'usage', $1, $2, '', 'test', $3))))`,
 		in.ref, in.exporter, in.mapping, in.orderKey, in.source, in.quarantine).Scan(&id)
 	if err != nil {
 		f.Fatalf("enqueue %+v: %v", in, err)
