@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/lab/effort"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/migrations"
 )
@@ -75,15 +76,19 @@ func TestUpgradedReleasesEqualANewInstallation(t *testing.T) {
 	}
 }
 
-// An earlier program may have been killed after any transaction of any migration.
+// An earlier program may have been killed after any transaction of any migration. The full run tries each of them.
 func TestUpgradeCompletesThatOfAnEarlierProgram(t *testing.T) {
 	pgtest.Long(t)
 	t.Parallel()
 	want := structure(t, pgtest.Migrated(t))
 	old := pgtest.AtVersion(t, 0)
+	every, done := effort.Pick(20, 1), 0
 	for version := int64(1); version <= 155; version++ {
 		for i, transaction := range pgtest.EarlierMigration(t, version) {
 			pgtest.Run(t, old.URL(), transaction)
+			if done++; done%every != 0 {
+				continue
+			}
 			t.Run(fmt.Sprintf("%d.%d", version, i), func(t *testing.T) {
 				db := old.Copy(t)
 				succeeds(t, migrations.Up(t.Context(), db.URL()))
