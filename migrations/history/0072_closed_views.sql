@@ -164,6 +164,7 @@ BEGIN
                    AND (EXISTS (SELECT FROM pg_class t WHERE relnamespace = 'weir'::regnamespace
                                    AND has_any_column_privilege(r.oid, t.oid, 'SELECT, INSERT'))
                         OR EXISTS (SELECT FROM pg_proc p, aclexplode(proacl) e WHERE pronamespace = 'weir'::regnamespace
+                                      AND proname !~ '_v72$|^replaced_' -- this transaction drops them
                                       AND pg_has_role(r.oid, e.grantee, 'USAGE'))))));
 
     -- weir doctor can check the views before weir migrate roles has run.

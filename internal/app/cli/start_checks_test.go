@@ -3,8 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,7 +73,7 @@ func TestSettingsAreCheckedOncePostgresAnswers(t *testing.T) {
 				return fmt.Errorf("%s items are sent", sent)
 			})
 			stop()
-			(<-ended).wants(exitOK, "weir can't reach Postgres")
+			(<-ended).wants(exitOK)
 			r.invoiced("c[{8}] c[{50}]")
 		})
 	}
@@ -92,10 +94,16 @@ func (r *redeployed) startBeforePostgres() (stop func(), ended <-chan *result) {
 	ctx, stop := context.WithTimeout(r.t.Context(), time.Minute)
 	r.t.Cleanup(stop)
 	done := make(chan *result, 1)
-	go func() { done <- relay.runContext(ctx, "run") }()
+	var log output
+	go func() {
+		args := []string{"run"}
+		code := run(ctx, args, strings.NewReader(""), io.Discard, &log, withoutStripe(relay.env))
+		done <- &result{r.t, args, code, "", log.String()}
+	}()
 
 	comesToAnswer(r.t, "GET", "http://"+listen+"/metrics", "", http.StatusOK, "weir_database_reachable 0")
 	comesToAnswer(r.t, "GET", "http://"+listen+"/healthz", "", http.StatusServiceUnavailable)
+	pgtest.Eventually(r.t, time.Minute, func() bool { return strings.Contains(log.String(), "weir can't reach Postgres") })
 	must(between.Reopen())
 	return stop, done
 }
