@@ -55,27 +55,31 @@ SELECT EXISTS (SELECT FROM pg_locks l
                   AND c.relnamespace = to_regnamespace('weir')
                   AND l.mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock'))`
 
-// Producers wait while a migration has locked their table. However many statements it has, they wait for only two round
-// trips to a distant server: one records the version, and one commits.
-func TestMigrationsLockWritersOutForTwoRoundTrips(t *testing.T) {
+// Producers wait while an upgrade has locked their table. The locks end with the statement that takes them, so no
+// round trip to a distant server adds to that wait.
+func TestUpgradeLocksNoWriterOutBetweenRoundTrips(t *testing.T) {
 	pgtest.Long(t)
-	db := pgtest.New(t)
-	var inARow, most atomic.Int64
-	watched := beforeEachRoundTrip(t, db, func() {
-		var writersWait bool
-		if err := db.Pool().QueryRow(t.Context(), writersWaitSQL).Scan(&writersWait); err != nil && t.Context().Err() == nil {
-			t.Error(err)
+	for _, version := range []int64{2, 83, 155} {
+		db := pgtest.AtVersion(t, version)
+		var locked atomic.Int64
+		watched := beforeEachRoundTrip(t, db, func() {
+			var writersWait bool
+			if err := db.Pool().QueryRow(t.Context(), writersWaitSQL).Scan(&writersWait); err != nil && t.Context().Err() == nil {
+				t.Error(err)
+			}
+			if writersWait {
+				locked.Add(1)
+			}
+		})
+		if err := migrations.Up(t.Context(), watched); err != nil {
+			t.Fatal(err)
 		}
-		if !writersWait {
-			inARow.Store(0)
-			return
+		if got := locked.Load(); got != 0 {
+			t.Errorf("from version %d, writers waited during %d round trips", version, got)
 		}
-		most.Store(max(most.Load(), inARow.Add(1)))
-	})
-	if err := migrations.Up(t.Context(), watched); err != nil {
-		t.Fatal(err)
-	}
-	if got := most.Load(); got != 2 {
-		t.Errorf("writers waited for %d round trips in a row, want 2", got)
+		pgtest.Run(t, watched, `BEGIN; LOCK weir.outbox`, `COMMIT`)
+		if locked.Load() == 0 {
+			t.Error("the test doesn't notice a lock that outlasts its statement")
+		}
 	}
 }

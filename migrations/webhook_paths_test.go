@@ -1,7 +1,6 @@
 package migrations_test
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/weir-relay/weir/exporter/webhook"
@@ -17,14 +16,8 @@ SELECT string_agg(query_to_xml(format('SELECT t::text FROM weir.%I t', tablename
 
 func TestUpgradeRemovesWebhookPaths(t *testing.T) {
 	pgtest.LongCore(t)
-	db := pgtest.Migrated(t)
+	db := pgtest.AtVersion(t, 120)
 	url := pgtest.Pooled(t, db.URL())
-	steps := status(t, url)
-	for range len(steps) - slices.IndexFunc(steps, func(v migrations.Version) bool { return v.Name == "secrets" }) {
-		if err := migrations.Down(t.Context(), url); err != nil {
-			t.Fatal(err)
-		}
-	}
 	db.Exec(t, `
 INSERT INTO weir.home (history) VALUES ('h') ON CONFLICT DO NOTHING;
 UPDATE weir.home SET written_at = now(), destinations = '{

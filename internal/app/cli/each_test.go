@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -74,10 +75,10 @@ func TestRolesOfOneServerAreCreatedOnce(t *testing.T) {
 	e := newEstate(t)
 	tx, err := e.other.Begin(t.Context())
 	must(err)
-	_, err = tx.Exec(t.Context(), `CREATE ROLE weir_producer`)
+	_, err = tx.Exec(t.Context(), `CREATE ROLE shop`)
 	must(err)
 	c, done := withList(t, "eu", fmt.Sprintf("url: %q", e.cluster.URL("app")), "down", stopped), make(chan *result)
-	go func() { done <- c.run("migrate", "roles") }()
+	go func() { done <- c.run("migrate", "roles", "--producer", "shop") }()
 	var r *result
 	for waits := false; !waits && r == nil; {
 		select {
@@ -90,7 +91,10 @@ func TestRolesOfOneServerAreCreatedOnce(t *testing.T) {
 	if r == nil {
 		r = <-done
 	}
-	r.wants(exitFailed, "weir_producer  granted", "failed in 1 of 2 databases: down")
+	r.wants(exitFailed, "failed in 1 of 2 databases: down")
+	if !regexp.MustCompile(`shop +granted`).MatchString(r.stdout) {
+		t.Errorf("the role got no grants:\n%s%s", r.stdout, r.stderr)
+	}
 }
 
 func TestDoctorComparesDatabases(t *testing.T) {

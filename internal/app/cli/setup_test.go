@@ -32,13 +32,11 @@ func TestMigrate(t *testing.T) {
 	if !got.Undone {
 		t.Error("want undone")
 	}
-	c.run("migrate", "down", "--to", "117").wants(exitFailed, "up to 118 can't be undone", "weir migrate remove")
-	c.run("migrate", "down", "--to", "-1").wants(exitFailed, "up to 118 can't be undone")
-	c.run("migrate", "down", "--to", "999").wants(exitFailed, "so it can't go back to 999")
-	c.yes("migrate", "down", "--to", "118").wants(exitOK, "Undid", "to 118.")
-	c.run("migrate", "down", "--to", "118").wants(exitOK, "nothing to undo")
-	c.run("migrate", "down", "--to", "130").wants(exitFailed, "has version 118, so it can't go back to 130")
-	c.run("migrate", "down").wants(exitFailed, "up to 118 can't be undone")
+	for _, version := range []string{"-1", "130", "999"} {
+		c.run("migrate", "down", "--to", version).wants(exitUsage, "a rollback goes back one release")
+	}
+	c.run("migrate", "down", "--to", "155").wants(exitOK, "nothing to undo")
+	c.run("migrate", "down").wants(exitOK, "nothing to undo", "a rollback goes back one release")
 	if n := countItems(t, db); n != 1 {
 		t.Errorf("the rollback lost the item")
 	}
