@@ -15,7 +15,7 @@ var fixes = []struct{ state, routine, fix string }{
 	{"", replicaIdentity, "a publication, or the replica identity of the table, forbids updates: weir doctor names it, with the statement that fixes it"},
 	{"3F000", "", "the schema weir doesn't exist: run weir migrate up, which creates it, or names the schema that was renamed"},
 	{"42P01", "", "the schema weir is missing or old: run weir migrate up"},
-	{"42703", "", "the schema weir is older or newer than this program: run weir migrate status"},
+	{"42703", "", "the schema weir has another version than this program: weir migrate status shows both. If the schema is older, run weir migrate up"},
 	{"42883", "", "the schema weir is older than this program: run weir migrate up"},
 	{noSuchStatement, "", unkeptStatement},
 	{duplicateStatement, "", unkeptStatement},
