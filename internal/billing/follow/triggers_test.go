@@ -176,8 +176,8 @@ func TestRelayFailsNoWriteWithASnapshot(t *testing.T) {
 func followedAt(t *testing.T, version int64, tables string) *app {
 	t.Parallel()
 	a := appOn(t, pgtest.AtVersion(t, version), tables)
-	a.set(events)
-	a.exec(a.settings.SQL()) // Apply needs today's schema
+	a.set("time_zone: UTC, " + events) // version 118 needs a zone
+	a.exec(a.settings.SQL())           // Apply needs today's schema
 	return a
 }
 
