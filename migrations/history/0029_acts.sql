@@ -52,25 +52,50 @@ ALTER TABLE weir.operations ALTER act_id SET DEFAULT nullif(current_setting('wei
 DROP INDEX CONCURRENTLY IF EXISTS weir.operations_act_idx;
 CREATE INDEX CONCURRENTLY operations_act_idx ON weir.operations (act_id, item_id) WHERE act_id IS NOT NULL;
 
--- weir:after-objects
-
--- This step has its own copy of each function that it calls, as the function was in version 29.
-CREATE FUNCTION weir.refresh_attention_v29() RETURNS void
-LANGUAGE sql SET search_path = pg_catalog, pg_temp AS $$
-    INSERT INTO weir.attention
-    SELECT o.id, o.inserted_at, d.exporter, d.state,
-           coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')),
-           o.tenant_key, o.subject_ref, o.source, o.order_key,
-           o.payload ->> 'customer', coalesce(o.payload ->> 'meter', o.payload ->> 'feature')
-      FROM weir.deliveries d
-      JOIN weir.outbox o USING (id)
-     WHERE d.attention
-     ORDER BY d.id
-       FOR SHARE OF d
-        ON CONFLICT (id) DO UPDATE SET state = excluded.state, reason = excluded.reason;
-    DELETE FROM weir.attention a WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = a.id AND d.attention);
+-- The triggers of version 29 keep weir.attention up to date from here on, so it is filled while producers go on.
+CREATE OR REPLACE FUNCTION weir.attend() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF TG_RELID <> 'weir.deliveries'::regclass THEN
+        RAISE EXCEPTION 'weir.attend() belongs to weir.deliveries alone' USING ERRCODE = 'insufficient_privilege';
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM weir.attention;
+        RETURN NULL;
+    END IF;
+    DELETE FROM weir.attention WHERE id = coalesce(NEW.id, OLD.id);
+    IF NEW.attention THEN
+        INSERT INTO weir.attention
+        SELECT o.id, o.inserted_at, NEW.exporter, NEW.state,
+               coalesce(NEW.quarantine_reason, replace(split_part(NEW.last_error, ':', 1), ' ', '_')),
+               o.tenant_key, o.subject_ref, o.source, o.order_key,
+               o.payload ->> 'customer', coalesce(o.payload ->> 'meter', o.payload ->> 'feature')
+          FROM weir.outbox o
+         WHERE o.id = NEW.id;
+    END IF;
+    RETURN NULL;
+END
 $$;
 
-SELECT weir.refresh_attention_v29();
+-- WHEN is evaluated without a call, so claims and acceptances never run the function.
+CREATE OR REPLACE TRIGGER attend_added AFTER INSERT ON weir.deliveries
+    FOR EACH ROW WHEN (NEW.attention) EXECUTE FUNCTION weir.attend();
+CREATE OR REPLACE TRIGGER attend_moved AFTER UPDATE ON weir.deliveries
+    FOR EACH ROW WHEN (OLD.attention OR NEW.attention) EXECUTE FUNCTION weir.attend();
+CREATE OR REPLACE TRIGGER attend_removed AFTER DELETE ON weir.deliveries
+    FOR EACH ROW WHEN (OLD.attention) EXECUTE FUNCTION weir.attend();
+CREATE OR REPLACE TRIGGER attend_emptied AFTER TRUNCATE ON weir.deliveries
+    FOR EACH STATEMENT EXECUTE FUNCTION weir.attend();
+COMMIT;
 
-DROP FUNCTION weir.refresh_attention_v29;
+INSERT INTO weir.attention
+SELECT o.id, o.inserted_at, d.exporter, d.state,
+       coalesce(d.quarantine_reason, replace(split_part(d.last_error, ':', 1), ' ', '_')),
+       o.tenant_key, o.subject_ref, o.source, o.order_key,
+       o.payload ->> 'customer', coalesce(o.payload ->> 'meter', o.payload ->> 'feature')
+  FROM weir.deliveries d
+  JOIN weir.outbox o USING (id)
+ WHERE d.attention
+ ORDER BY d.id
+   FOR SHARE OF d
+    ON CONFLICT (id) DO UPDATE SET state = excluded.state, reason = excluded.reason;
+DELETE FROM weir.attention a WHERE NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = a.id AND d.attention);

@@ -10,7 +10,7 @@ ALTER TABLE weir.home
     ADD IF NOT EXISTS absent tstzrange,
     ADD IF NOT EXISTS destinations jsonb NOT NULL DEFAULT '{}';
 
--- weir:after-objects
+-- weir:before-objects
 
 -- A lane has sent live items if some of the latest ones were accepted. Its destination is that of the relay that was
 -- seen last, or unknown until the next one has sent an item. Writing the row must not change whether it is a copy.

@@ -1,7 +1,7 @@
 ALTER TABLE weir.outbox_tables ADD COLUMN IF NOT EXISTS key_sequence text;
 ALTER TABLE weir.outbox_tables ADD COLUMN IF NOT EXISTS moved_keys jsonb NOT NULL DEFAULT '{}'::jsonb;
 
--- weir:after-objects
+-- weir:before-objects
 
 -- Finds what the entries have moved so far, and decides about the rows that are held for their keys.
 -- This step has its own copy of each function that it calls, as the function was in version 108.

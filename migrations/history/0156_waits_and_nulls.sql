@@ -90,16 +90,6 @@ SELECT 'trigger ' || unnest('{
     windows.note_changed, windows.note_release, windows.note_removed, windows.note_tenant, windows.refuse_old_relay,
     windows.unname}'::text[])) AS objects;
 
--- weir:after-objects
-
-DO $$
-BEGIN
-    EXECUTE concat((SELECT string_agg(format('GRANT SELECT ON weir.applied_source TO %s', grantee::regrole), ';')
-                      FROM pg_class, aclexplode(relacl)
-                     WHERE oid = 'weir.migrations'::regclass AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)));
-END
-$$;
-
 -- Version 155 kept the reason only at the start of last_error. An item that two subscriptions would bill waits
 -- only if it isn't due for centuries: otherwise a relay has released it already. If that item names a feature, its key
 -- lacks the meter and so matches no hold. A relay then judges the item once more, and stores the whole key.
@@ -116,6 +106,16 @@ UPDATE weir.deliveries d
    AND (split_part(d.last_error, ':', 1)
         IN ('original_open', 'original_uncertain', 'earlier_level', 'timestamp_ahead', 'awaiting_sums')
         OR split_part(d.last_error, ':', 1) = 'two_subscriptions' AND d.next_attempt_at > now() + interval '100 years');
+
+-- weir:after-objects
+
+DO $$
+BEGIN
+    EXECUTE concat((SELECT string_agg(format('GRANT SELECT ON weir.applied_source TO %s', grantee::regrole), ';')
+                      FROM pg_class, aclexplode(relacl)
+                     WHERE oid = 'weir.migrations'::regclass AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)));
+END
+$$;
 
 -- This comes last, since writers of raw usage wait from here on.
 ALTER TABLE weir.usage ALTER COLUMN value DROP NOT NULL;

@@ -37,8 +37,9 @@
 // repeatable, because an interrupted upgrade begins again. A line with COMMIT ends a transaction. An index that is built
 // concurrently, and a DO $batches$ block that commits by itself, run outside any.
 //
-// The other two parts run in the one transaction that replaces the objects, and producers may be waiting. So they must be
-// quick. A step that calls one of weir's functions has its own copy, since the function's source will change.
+// The other two parts run in the one transaction that replaces the objects. Replacing a trigger locks its table, so producers
+// may be waiting during the last part. A conversion that reads many items therefore belongs in the part before.
+// A step that calls one of weir's functions has its own copy, since the function's source will change.
 //
 // # Functions by subject
 //

@@ -67,27 +67,40 @@ func TestMigrationsAreOnline(t *testing.T) {
 	s.grows(produced)
 
 	// A transaction is in the migration's way, until items have been enqueued past both.
-	tx, err := app.Begin(t.Context())
-	s.must(err)
-	defer tx.Rollback(t.Context())
-	_, err = tx.Exec(t.Context(), produceSQL)
-	s.must(err)
-	began, retries := time.Now(), 0
+	open := func() pgx.Tx {
+		tx, err := app.Begin(t.Context())
+		s.must(err)
+		t.Cleanup(func() { tx.Rollback(context.WithoutCancel(t.Context())) })
+		_, err = tx.Exec(t.Context(), produceSQL)
+		s.must(err)
+		return tx
+	}
+	tx, began, done := open(), time.Now(), make(chan error, 1)
+	var retries atomic.Int64
 	bounded, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
-	s.must(migrations.UpWith(bounded, s.url, migrations.Options{Blocked: func(string) {
-		if retries++; retries == 1 {
-			s.grows(produced)
+	go func() {
+		done <- migrations.UpWith(bounded, s.url, migrations.Options{Blocked: func(string) { retries.Add(1) }})
+	}()
+	pgtest.Eventually(t, patience, func() bool {
+		// An index that is built concurrently would outwait the transaction, so a later one takes its place.
+		if s.count(`SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted`) > 0 {
+			next := open()
 			s.must(tx.Commit(t.Context()))
+			tx = next
 		}
-	}}))
+		return retries.Load() > 0 || len(done) > 0
+	})
+	s.grows(produced)
+	s.must(tx.Commit(t.Context()))
+	s.must(<-done)
 	took := time.Since(began)
-	if retries == 0 {
+	if retries.Load() == 0 {
 		t.Fatal("no migration has met the open transaction")
 	}
 	s.grows(produced) // with its old privileges
 
-	_, err = migrations.Grant(t.Context(), s.owner, migrations.Roles{Producer: "app"})
+	_, err := migrations.Grant(t.Context(), s.owner, migrations.Roles{Producer: "app"})
 	s.must(err)
 	var sent atomic.Int64
 	r, err := relay.New(relay.Config{
@@ -111,7 +124,7 @@ func TestMigrationsAreOnline(t *testing.T) {
 		t.Errorf("%d items are lost", n)
 	}
 	t.Logf("%d settled items: migrated in %v with %d retries; the slowest insert took %v",
-		settled, took.Round(time.Millisecond), retries, slowest.Round(time.Millisecond))
+		settled, took.Round(time.Millisecond), retries.Load(), slowest.Round(time.Millisecond))
 }
 
 // counting counts the items that it takes.

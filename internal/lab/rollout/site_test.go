@@ -52,7 +52,8 @@ func (s *site) oldItems() int {
 // guard makes each later migration fail unless it is online. It proves that with some statements that aren't.
 func (s *site) guard(offline ...string) {
 	s.exec(s.read("guard.sql"))
-	offline = append(offline, `CREATE INDEX ON weir.deliveries (state)`, `ALTER TABLE weir.outbox ADD CHECK (id <> 0)`)
+	offline = append(offline, `CREATE INDEX ON weir.deliveries (state)`, `ALTER TABLE weir.outbox ADD CHECK (id <> 0)`,
+		`CREATE VIEW public.first AS SELECT; LOCK weir.outbox; SELECT count(payload) FROM weir.outbox; CREATE VIEW public.last AS SELECT`)
 	for _, sql := range offline {
 		if err := s.try(sql); err == nil || !strings.Contains(err.Error(), "not online") {
 			s.Fatalf("%s: want the guard's error, got %v", sql, err)

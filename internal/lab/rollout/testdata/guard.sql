@@ -1,4 +1,4 @@
--- Fails a transaction that has read more than 100 rows of the large tables and keeps writers out of one of them. Such a
+-- Fails a transaction that reads more than 100 rows of the large tables while it keeps writers out of one of them. Such a
 -- lock lasts the longer the more rows there are, however short it is in a test.
 CREATE VIEW public.large AS
 SELECT relid, seq_tup_read + idx_tup_fetch AS rows FROM pg_stat_xact_user_tables
@@ -10,9 +10,11 @@ DECLARE
     total bigint := (SELECT sum(rows) FROM public.large); -- may include earlier transactions
     first bigint := coalesce(nullif(current_setting('guard.first', true), ''), set_config('guard.first', total::text, true));
 BEGIN
-    IF total - first > 100 AND EXISTS (
+    IF NOT EXISTS (
         SELECT FROM pg_locks JOIN public.large ON relid = relation
          WHERE pid = pg_backend_pid() AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')) THEN
+        PERFORM set_config('guard.first', total::text, true); -- nobody has waited so far
+    ELSIF total - first > 100 THEN
         RAISE EXCEPTION 'not online: % rows were read while writers wait', total - first;
     END IF;
     RETURN true;
