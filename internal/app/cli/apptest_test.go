@@ -79,7 +79,7 @@ func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
 		VALUES ('r', '1', now(), '[{"exporter": "l"}]', `
 	for _, sign := range []string{
 		`INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('m', 'sum', 'live')`,
-		`SELECT weir.enqueue('t', 'r', 'live', '1', '{}')`,
+		`SELECT weir.enqueue('t', 'r', 'live', '1', '{}', exporter => 'events')`,
 		`UPDATE weir.home SET destinations = '{"stripe": []}'`,
 		relay + `'{"l": {"mode": "live"}}')`,
 		relay + `'{"l": {"type": "webhook"}}')`,

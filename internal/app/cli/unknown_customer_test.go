@@ -110,7 +110,7 @@ func TestUsageOfAnUnknownCustomerThatWasRecordedAgainIsNotBilledTwice(t *testing
 	must(m.stripe.Seed(sandbox.Seed{Customers: []sandbox.Customer{{ID: "cus_typo"}}}))
 	risky(4)
 
-	m.db.Exec(t, `SELECT weir.enqueue('acme', 'undo', 'test', '1', jsonb_build_object('cancel', identifier),
+	m.db.Exec(t, `SELECT weir.enqueue('acme', 'undo', 'test', '1', jsonb_build_object('meter', 'tokens', 'cancel', identifier),
 		subject_kind => 'adjustment') FROM weir.items WHERE subject_ref = 'a-2'`)
 	m.run("replace", "--state", "rejected", "--payload", `{"customer": "cus_right"}`).
 		wants(exitFindings, "cancels it", "Would replace 3 items")
