@@ -172,8 +172,8 @@ func (w *world) compare() *settle.Survey {
 	for _, l := range w.provider.lines() {
 		total, carried, credited := w.sent(l.Span)
 		d := settle.Debt{Lined: true, Void: l.revoked, Name: l.name, Used: l.Span, CarriedIn: units(carried),
-			Cause: settle.Late, Period: l.Period, Closes: l.End}
-		d.Subscription = l.Subscription
+			Cause: settle.Late, Period: l.Period, Closes: l.End,
+			Subscription: l.Subscription}
 		follows := func(o settle.Invoiced) bool { return o.Period.Equal(l.Period) }
 		switch {
 		case l.revoked, l.trial, total >= 0, w.Metronome:
