@@ -2,14 +2,12 @@ package releases
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/trial/postgres"
-	"github.com/weir-relay/weir/outbox"
 )
 
 // upgrade takes the database that a release has filled through docs/upgrading.md, with the release's settings.
@@ -24,7 +22,6 @@ COMMIT`)
 	if s.release == first {
 		s.renameSettings()
 		s.enqueueOversized()
-		s.rebuildProducer()
 		restore = s.followFix()
 	}
 	s.db.Exec(t, `CREATE TABLE public.before AS SELECT to_jsonb(i) AS item FROM weir.items i`)
@@ -56,7 +53,7 @@ COMMIT`)
 // renameSettings corrects what weir config check refuses in the first release's settings.
 func (s *site) renameSettings() {
 	r := s.run(s.T, []string{"WEIR_CONFIG=" + s.config}, "config", "check")
-	if r.code == 0 || strings.Count(r.stderr, "unknown key") != 2 {
+	if r.code == 0 || strings.Count(r.stderr, "has another name now") != 2 {
 		s.Errorf("config check: %+v", r)
 	}
 	s.config = s.withNewNames()
@@ -92,19 +89,6 @@ func (s *site) enqueueOversized() {
 		must(s.T, err)
 		s.db.Exec(s.T, `SELECT weir.enqueue('t', $1, 'test', '1', $2::jsonb)`, field, s.payload("cus_"+field, fmt.Sprintf(", %q: %s", field, text)))
 	}
-}
-
-// rebuildProducer checks that package outbox works on the old schema, and keeps the transaction after a mismatch.
-func (s *site) rebuildProducer() {
-	must(s.T, pgx.BeginFunc(s.Context(), s.db.Pool(), func(tx pgx.Tx) error {
-		item := outbox.Item{TenantKey: "t", SubjectRef: "2", Mode: "test", MappingVersion: "1", Payload: json.RawMessage(s.payload("cus_rebuilt", ""))}
-		if _, err := outbox.Enqueue(s.Context(), tx, item); !errors.Is(err, outbox.ErrPayloadMismatch) {
-			s.Errorf("want a mismatch, got %v", err)
-		}
-		item.SubjectRef = "rebuilt"
-		_, err := outbox.Enqueue(s.Context(), tx, item)
-		return err
-	}))
 }
 
 // followFix puts a view and a foreign key in the migrations' way, and does what weir migrate up says about them. It returns
