@@ -20,26 +20,6 @@ ALTER TABLE weir.compared_rows ADD COLUMN IF NOT EXISTS written_by xid;
 ALTER TABLE weir.compared_rows ADD COLUMN IF NOT EXISTS filled bigint;
 ALTER TABLE weir.row_shares ADD COLUMN IF NOT EXISTS inserted boolean;
 
--- weir:before-objects
-
-DO $$
-DECLARE
-    followed regclass;
-BEGIN
-    LOCK weir.followed_meters IN EXCLUSIVE MODE;
-    FOR followed IN
-        SELECT DISTINCT tgrelid
-          FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
-    LOOP
-        IF NOT has_table_privilege(followed, 'UPDATE, DELETE, TRUNCATE') THEN
-            RAISE EXCEPTION 'this migration renews weir''s triggers on %: run it as a role that owns that table and '
-                            'the schema weir', followed;
-        END IF;
-        EXECUTE format('LOCK %s IN SHARE ROW EXCLUSIVE MODE', followed);
-    END LOOP;
-END
-$$;
-
 -- weir:after-objects
 
 ALTER TABLE weir.waiting_usage ALTER id DROP IDENTITY IF EXISTS;

@@ -7,6 +7,23 @@ ALTER TABLE weir.usage_partitions ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL 
 
 -- weir:before-objects
 
+-- Version 155 kept the reason only at the start of last_error. An item that two subscriptions would bill waits
+-- only if it isn't due for centuries: otherwise a relay has released it already. If that item names a feature, its key
+-- lacks the meter and so matches no hold. A relay then judges the item once more, and stores the whole key.
+UPDATE weir.deliveries d
+   SET from_state = d.state,
+       wait_reason = split_part(d.last_error, ':', 1),
+       wait_key = CASE WHEN split_part(d.last_error, ':', 1) = 'two_subscriptions'
+                       THEN (SELECT concat(o.payload ->> 'customer', ' ', o.payload ->> 'meter')
+                               FROM weir.outbox o
+                              WHERE o.id = d.id) END
+ WHERE d.open
+   AND d.state = 'pending'
+   AND d.wait_reason IS NULL
+   AND (split_part(d.last_error, ':', 1)
+        IN ('original_open', 'original_uncertain', 'earlier_level', 'timestamp_ahead', 'awaiting_sums')
+        OR split_part(d.last_error, ':', 1) = 'two_subscriptions' AND d.next_attempt_at > now() + interval '100 years');
+
 -- An upgrade drops only the functions, views and triggers that this view lists, and so none of the user's. These are all
 -- that the versions up to 155 have had.
 CREATE OR REPLACE VIEW weir.applied_source AS
@@ -90,22 +107,45 @@ SELECT 'trigger ' || unnest('{
     windows.note_changed, windows.note_release, windows.note_removed, windows.note_tenant, windows.refuse_old_relay,
     windows.unname}'::text[])) AS objects;
 
--- Version 155 kept the reason only at the start of last_error. An item that two subscriptions would bill waits
--- only if it isn't due for centuries: otherwise a relay has released it already. If that item names a feature, its key
--- lacks the meter and so matches no hold. A relay then judges the item once more, and stores the whole key.
-UPDATE weir.deliveries d
-   SET from_state = d.state,
-       wait_reason = split_part(d.last_error, ':', 1),
-       wait_key = CASE WHEN split_part(d.last_error, ':', 1) = 'two_subscriptions'
-                       THEN (SELECT concat(o.payload ->> 'customer', ' ', o.payload ->> 'meter')
-                               FROM weir.outbox o
-                              WHERE o.id = d.id) END
- WHERE d.open
-   AND d.state = 'pending'
-   AND d.wait_reason IS NULL
-   AND (split_part(d.last_error, ':', 1)
-        IN ('original_open', 'original_uncertain', 'earlier_level', 'timestamp_ahead', 'awaiting_sums')
-        OR split_part(d.last_error, ':', 1) = 'two_subscriptions' AND d.next_attempt_at > now() + interval '100 years');
+-- An upgrade from an older version replaces triggers that producers run, so they wait from here on, after the conversions.
+-- All their tables are locked within one lock timeout. A later wait could still be going on when Postgres looks for a
+-- deadlock, and a producer would then fail. The two groups come in random order, since an application has its own.
+DO $$
+DECLARE
+    version      constant bigint := (SELECT max(version_id) FROM weir.migrations);
+    timeout      constant interval := current_setting('lock_timeout');
+    deadline     constant timestamptz := clock_timestamp() + timeout;
+    outbox_first constant boolean := random() < 0.5;
+    o            record;
+BEGIN
+    IF version >= 155 THEN
+        RETURN;
+    ELSIF version < 86 THEN
+        LOCK weir.followed_meters IN EXCLUSIVE MODE;
+    END IF;
+    FOR o IN
+        SELECT *
+          FROM (SELECT DISTINCT false, 1, tgrelid::regclass, 'SHARE ROW EXCLUSIVE'
+                  FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+                 UNION ALL
+                SELECT of_outbox, place, to_regclass(name), 'ACCESS EXCLUSIVE'
+                  FROM (VALUES (false, 2, 'weir.new_usage'), (false, 3, 'weir.usage'),
+                               (true, 1, 'weir.new_items'), (true, 2, 'weir.items'), (true, 3, 'weir.outbox'))
+                       own (of_outbox, place, name)) wanted (of_outbox, place, relation, mode)
+         WHERE relation IS NOT NULL
+         ORDER BY of_outbox <> outbox_first, place
+    LOOP
+        IF has_table_privilege(o.relation, 'UPDATE, DELETE, TRUNCATE') THEN
+            EXECUTE format('SET LOCAL lock_timeout = %s; LOCK %s IN %s MODE',
+                           greatest(1, extract(epoch FROM deadline - clock_timestamp()) * 1000)::int, o.relation, o.mode);
+        ELSIF version < 86 THEN
+            RAISE EXCEPTION 'this migration renews weir''s triggers on %: run it as a role that owns that table and '
+                            'the schema weir', o.relation;
+        END IF;
+    END LOOP;
+    EXECUTE format('SET LOCAL lock_timeout = %s', (extract(epoch FROM timeout) * 1000)::int);
+END
+$$;
 
 -- weir:after-objects
 
