@@ -55,6 +55,7 @@ END
 $$;
 
 ALTER TABLE weir.usage_partitions DROP COLUMN nulls;
+ALTER TABLE weir.packs DROP COLUMN digests;
 
 -- Each item that waits also has the last_error and the due time by which the previous release recognises its wait.
 ALTER TABLE weir.deliveries DROP COLUMN wait_reason, DROP COLUMN wait_key;

@@ -3,6 +3,9 @@ ALTER TABLE weir.deliveries
     ADD COLUMN IF NOT EXISTS wait_key text;
 COMMIT;
 
+ALTER TABLE weir.packs ADD COLUMN IF NOT EXISTS digests bytea;
+COMMIT;
+
 ALTER TABLE weir.usage_partitions ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL DEFAULT '{}';
 
 -- weir:before-objects

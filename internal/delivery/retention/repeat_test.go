@@ -98,6 +98,24 @@ func TestRepeatOfAPackedItem(t *testing.T) {
 		"accepted, quarantined removed, quarantined removed, quarantined removed")
 }
 
+// A digest only saves time: a pack without digests, as the previous release wrote it, gives the same answers.
+func TestRepeatIsComparedWithItsOwnPayload(t *testing.T) {
+	db := sourceItems(t, 120)
+	wantPacked(t, db, 120)
+	wantText(t, db, `SELECT bool_or(digests IS NOT NULL)::text FROM weir.packs`, "true")
+	const wrongAnswersSQL = `
+SELECT count(*)::text
+  FROM source s
+  JOIN weir.packed_items i USING (id)
+  JOIN source other ON other.tenant_key = s.tenant_key,
+       unnest(ARRAY[other.payload, replace(other.payload::text, '1.50', '1.5')::jsonb]) given
+  LEFT JOIN weir.existing_item(i.identity, given) e ON true
+ WHERE (e.id, e.differs) IS DISTINCT FROM (s.id, s.payload <> given)`
+	wantText(t, db, wrongAnswersSQL, "0")
+	db.Exec(t, `UPDATE weir.packs SET digests = NULL`)
+	wantText(t, db, wrongAnswersSQL, "0")
+}
+
 // The original is packed after the producer's snapshot, or while its statement runs. No second item is left.
 func TestRepeatRacesWithPacking(t *testing.T) {
 	ctx := t.Context()

@@ -41,6 +41,7 @@ CREATE TABLE weir.packs (
     provider_refs       text[],
     streamed            boolean[],
     rare_columns        jsonb,                                               -- an object of those that few items have
+    digests             bytea,                                               -- weir.payload_digest of each, if there are own_payloads; NULL before version 156
 
     CONSTRAINT packs_pkey PRIMARY KEY (id)
 );

@@ -29,7 +29,7 @@ BEGIN
       FROM (SELECT id, payload, inserted_at FROM weir.by_identity(wanted)
              WHERE current_setting('transaction_isolation') <> 'serializable' -- see weir.stage_item()
              UNION ALL
-            SELECT id, payload, NULL FROM weir.packed_twin(wanted)
+            SELECT id, payload, NULL FROM weir.packed_twin(wanted, item.payload)
              WHERE ask_packs AND id <> item.id) t -- weir.unpack brings an item back under its id
      ORDER BY payload IS DISTINCT FROM item.payload, inserted_at
      LIMIT 1;

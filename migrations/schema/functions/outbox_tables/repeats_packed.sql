@@ -11,7 +11,7 @@ BEGIN
     SELECT *
       INTO twin
       FROM weir.packed_twin(weir.identity(item.tenant_key, item.subject_kind, item.subject_ref, item.exporter,
-                                          item.destination_account, item.mode, item.mapping_version));
+                                          item.destination_account, item.mode, item.mapping_version), item.payload);
     IF twin.payload <> item.payload THEN
         PERFORM weir.refuse_twin(twin.id, item.subject_ref, twin.payload, item.payload);
     END IF;

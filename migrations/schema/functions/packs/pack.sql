@@ -20,7 +20,7 @@ BEGIN
                o.inserted_at, o.identity, used_at, d.mapping_id, d.lease_token, d.first_attempt_at, d.accepted_at,
                d.confirmed_at, d.provider_ref, d.streamed, o.payload -> 'value' AS amount, o.payload -> 'timestamp' AS stamp,
                o.payload - '{value,timestamp}'::text[] AS rest, o.payload -> 'customer' AS customer,
-               o.payload -> 'meter' AS meter, o.payload -> 'feature' AS feature,
+               o.payload -> 'meter' AS meter, o.payload -> 'feature' AS feature, weir.payload_digest(o.payload) AS digest,
                CASE WHEN right(o.subject_ref, 36) COLLATE "C" ~ '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$'
                     THEN right(o.subject_ref, 36)::uuid END AS uuid,
                jsonb_strip_nulls(jsonb_build_object(
@@ -36,7 +36,7 @@ BEGIN
                                 accepted_from, accepted_until, confirmed_until, items, unconfirmed, total, exporter, mode,
                                 tenant_key, subject_kind, destination_account, mapping_version, customer, shared_payload,
                                 id_steps, ref_starts, ref_uuids, amounts, stamps, own_payloads, inserted, attempt_delays,
-                                accept_delays, confirmed, lease_tokens, provider_refs, streamed, rare_columns)
+                                accept_delays, confirmed, lease_tokens, provider_refs, streamed, rare_columns, digests)
         SELECT min(id), leader, max(id), mapping_id, min(inserted_at), max(inserted_at), min(used_at), max(used_at),
                min(accepted_at), max(accepted_at), max(confirmed_at), count(*), count(*) - count(confirmed_at),
                CASE WHEN count(value) = count(*) THEN sum(value) END, lane, mode,
@@ -51,7 +51,8 @@ BEGIN
                CASE WHEN count(confirmed_at) > 0 THEN array_agg(confirmed_at) END, array_agg(lease_token),
                CASE WHEN count(provider_ref) > 0 THEN array_agg(provider_ref) END,
                CASE WHEN count(streamed) > 0 THEN array_agg(streamed) END,
-               CASE WHEN bool_or(rare <> '{}') THEN jsonb_agg(rare) END
+               CASE WHEN bool_or(rare <> '{}') THEN jsonb_agg(rare) END,
+               CASE WHEN NOT every(rest = first_rest) THEN string_agg(digest, '') END
           FROM (SELECT *, first_value(id) OVER one_pack AS first_id, first_value(rest) OVER one_pack AS first_rest,
                        ARRAY[CASE jsonb_typeof(customer) WHEN 'string' THEN 'customer' END,
                              CASE jsonb_typeof(meter) WHEN 'string' THEN 'meter' END,

@@ -2,24 +2,31 @@
 -- weir.unpack has put it back.
 --
 -- A job may repeat a month's rows, so this reads the one item by its place, and doesn't unnest its pack as weir.packed does.
-CREATE OR REPLACE FUNCTION weir.packed_twin(identity bytea)
+-- If the item's digest is that of the given payload, the pack's payloads, which can be large, aren't decompressed.
+CREATE OR REPLACE FUNCTION weir.packed_twin(identity bytea, given jsonb)
  RETURNS TABLE(id bigint, payload jsonb)
  LANGUAGE plpgsql
  STABLE ROWS 1
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
+ SET enable_bitmapscan TO 'off'
  SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 BEGIN
-    id := weir.packed_id(identity);
-    IF id IS NOT NULL THEN
-        SELECT k.shared_payload || coalesce(k.own_payloads -> (place - 1), '{}')
-               || jsonb_build_object('value', k.amounts -> (place - 1), 'timestamp', k.stamps -> (place - 1))
+    SELECT e.id INTO id FROM weir.packed_entry(identity) e WHERE length(identity) = 32;
+    IF FOUND THEN
+        SELECT CASE WHEN substr(digests, place * 8 + 1, 8) = weir.payload_digest(given) THEN given
+                    ELSE shared_payload || coalesce(own_payloads -> place, '{}')
+                         || jsonb_build_object('value', amounts -> place, 'timestamp', stamps -> place) END
           INTO payload
-          FROM weir.leaders(ARRAY[packed_twin.id]) l,
-               LATERAL (SELECT * FROM weir.packs WHERE leader = l.leader OFFSET 0) k,
-               array_position(k.id_steps, (packed_twin.id - k.id)::integer) place
+          FROM (SELECT digests, shared_payload, own_payloads, amounts, stamps,
+                       array_position(id_steps, (packed_twin.id - k.id)::integer) - 1 AS place
+                  FROM weir.packs k
+                 WHERE leader = (SELECT packed_twin.id - steps[packed_twin.id % 256 + 1]
+                                   FROM weir.packed_ids
+                                  WHERE block = packed_twin.id / 256)
+                OFFSET 0) pack
          WHERE place IS NOT NULL;
         RETURN NEXT;
     END IF;
