@@ -105,7 +105,7 @@ func (p *packing) next(ctx context.Context) (more bool, err error) {
 // slice packs items behind an id and up to another, and then moves the id past them. It reports whether there are no more.
 // It gives up after so many items in vain.
 func (p *packing) slice(ctx context.Context, id *int64, upTo int64, mostInVain int) (ended bool, err error) {
-	var items []purge.Packable
+	var items []member
 	series := map[int32]bool{}
 	after := *id
 	var start int64
@@ -123,14 +123,19 @@ func (p *packing) slice(ctx context.Context, id *int64, upTo int64, mostInVain i
 		for _, it := range found {
 			series[it.Series] = true
 		}
-		items = append(items, found...)
+		enough := min(mostInSlice, max(leastInSlice, enoughInSeries*len(series)))
+		if len(items)+len(found) > cap(items) { // growing by steps would keep several copies in memory
+			items = slices.Grow(items, min(2*enough, mostInSlice)+packPage-len(items))
+		}
+		for _, it := range found {
+			items = append(items, newMember(it, start))
+		}
 		inVain += aged - len(found)
 		after = last
-		enough := min(mostInSlice, max(leastInSlice, enoughInSeries*len(series)))
 		return len(items) < enough && inVain < mostInVain && last < end, err
 	})
 	if err == nil {
-		err = p.pack(ctx, items)
+		err = p.pack(ctx, start, items)
 	}
 	if err != nil {
 		return false, err
@@ -142,28 +147,33 @@ func (p *packing) slice(ctx context.Context, id *int64, upTo int64, mostInVain i
 // pack plans the packs of some items, and packs them.
 //
 // ORDER: weir.pack takes only items that are planned.
-func (p *packing) pack(ctx context.Context, items []purge.Packable) error {
+func (p *packing) pack(ctx context.Context, firstID int64, items []member) error {
 	if len(items) == 0 {
 		return nil
 	}
 	if err := p.store.MayPack(ctx); err != nil {
 		return err
 	}
-	packs := divide(items)
-	if err := p.plan(ctx, packs); err != nil {
+	divide(items)
+	if err := p.plan(ctx, firstID, items); err != nil {
 		return err
 	}
-	before := p.packed
+	slices.SortFunc(items, func(a, b member) int { return cmp.Compare(a.leader, b.leader) })
+	before, rest := p.packed, items
 	err := paced(ctx, false, func(ctx context.Context) (bool, error) {
-		if sunk, err := p.store.SinkIdentities(ctx); sunk || err != nil || len(packs) == 0 {
+		if sunk, err := p.store.SinkIdentities(ctx); sunk || err != nil || len(rest) == 0 {
 			return sunk, err
 		}
 		var ids []int64
-		for ; len(packs) > 0 && len(ids) < packedAtOnce; packs = packs[1:] {
-			for _, it := range packs[0] {
-				ids = append(ids, it.ID)
+		for pack := range split(rest, func(a, b member) bool { return a.leader == b.leader }) {
+			for _, it := range pack {
+				ids = append(ids, firstID+int64(it.id))
+			}
+			if len(ids) >= packedAtOnce {
+				break
 			}
 		}
+		rest = rest[len(ids):]
 		n, err := p.store.Pack(ctx, p.lane, ids)
 		p.packed += n
 		return true, err
@@ -171,7 +181,8 @@ func (p *packing) pack(ctx context.Context, items []purge.Packable) error {
 	if err != nil || p.packed > before {
 		return err
 	}
-	left, err := p.store.Packable(ctx, p.lane, items[0].ID-1, items[0].ID) // another relay may have been faster
+	one := firstID + int64(items[0].id)
+	left, err := p.store.Packable(ctx, p.lane, one-1, one) // another relay may have been faster
 	if err == nil && len(left) > 0 {
 		return errLocked
 	}
@@ -179,22 +190,14 @@ func (p *packing) pack(ctx context.Context, items []purge.Packable) error {
 }
 
 // plan notes the leader of each item, in the order of their ids.
-func (p *packing) plan(ctx context.Context, packs [][]purge.Packable) error {
-	type member struct{ id, leader int64 }
-	var members []member
-	for _, pack := range packs {
-		leader := slices.MinFunc(pack, func(a, b purge.Packable) int { return cmp.Compare(a.ID, b.ID) }).ID
-		for _, it := range pack {
-			members = append(members, member{it.ID, leader})
-		}
-	}
-	slices.SortFunc(members, func(a, b member) int { return cmp.Compare(a.id, b.id) })
+func (p *packing) plan(ctx context.Context, firstID int64, items []member) error {
+	slices.SortFunc(items, func(a, b member) int { return cmp.Compare(a.id, b.id) })
 	return paced(ctx, false, func(ctx context.Context) (bool, error) {
 		var ids, leaders []int64
-		for ; len(members) > 0 && len(ids) < packPage; members = members[1:] {
-			ids = append(ids, members[0].id)
-			leaders = append(leaders, members[0].leader)
+		for ; len(items) > 0 && len(ids) < packPage; items = items[1:] {
+			ids = append(ids, firstID+int64(items[0].id))
+			leaders = append(leaders, firstID+int64(items[0].leader))
 		}
-		return len(members) > 0, p.store.PlanPacks(ctx, ids, leaders)
+		return len(items) > 0, p.store.PlanPacks(ctx, ids, leaders)
 	})
 }
