@@ -110,9 +110,12 @@ SELECT 'trigger ' || unnest('{
     windows.note_changed, windows.note_release, windows.note_removed, windows.note_tenant, windows.refuse_old_relay,
     windows.unname}'::text[])) AS objects;
 
--- An upgrade from an older version replaces triggers that producers run, so they wait from here on, after the conversions.
--- All their tables are locked within one lock timeout. A later wait could still be going on when Postgres looks for a
--- deadlock, and a producer would then fail. The two groups come in random order, since an application has its own.
+-- An upgrade from before version 155 replaces triggers that producers run. So producers wait from here on, and all
+-- conversions that read many items come earlier.
+--
+-- All tables that producers write are locked within one lock timeout. If the upgrade waited for one of them later, Postgres
+-- could find a deadlock and fail the producer. An application may write the outbox before its usage, or after. So each try
+-- picks one of these two orders at random.
 DO $$
 DECLARE
     version      constant bigint := (SELECT max(version_id) FROM weir.migrations);

@@ -38,7 +38,7 @@
 // concurrently, and a DO $batches$ block that commits by itself, run outside any.
 //
 // The other two parts run in the one transaction that replaces the objects. Replacing a trigger locks its table, so producers
-// may be waiting during the last part. A conversion that reads many items therefore belongs in the part before.
+// may be waiting during after-objects. A conversion that reads many items therefore belongs in before-objects.
 // A step that calls one of weir's functions has its own copy, since the function's source will change.
 //
 // # Functions by subject
