@@ -116,9 +116,14 @@ SELECT NOT EXISTS (
 }
 
 // reportLateSQL ends the gap a moment after the claim, even if the two servers' clocks differ.
+//
+// A gap's end is rounded down to a second. A later claim of that second doesn't show that relays have stayed with the former
+// primary, so the gap then doesn't grow until now. Otherwise the first rows of the new primary would count as perhaps sent.
 const reportLateSQL = `
 UPDATE weir.home
-   SET gaps = gaps + tstzmultirange(tstzrange(forked_after, greatest(clock_timestamp(), $2 + interval '1 millisecond'))),
+   SET gaps = gaps + tstzmultirange(tstzrange(forked_after, greatest(
+              $2::timestamptz + interval '1 millisecond',
+              CASE WHEN ($2 < date_trunc('second', upper(gaps)) + interval '1 second') IS NOT TRUE THEN clock_timestamp() END))),
        written_at = now()
  WHERE history = $1
    AND NOT copied

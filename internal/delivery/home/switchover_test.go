@@ -133,3 +133,30 @@ func TestWhenAFailoverLeavesAGap(t *testing.T) {
 		t.Run(name, func(t *testing.T) { story(newPromoted(t)) })
 	}
 }
+
+// Two relays claim until the primary dies, and the one with the earlier claim adopts the standby.
+func TestLateClaimExtendsTheGap(t *testing.T) {
+	for name, tt := range map[string]struct {
+		after    time.Duration // from the gap's end to the claim
+		untilNow bool
+	}{
+		"in the second of the promotion":           {300 * time.Millisecond, false},
+		"a relay has stayed on the former primary": {2 * time.Second, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPromoted(t)
+			p.must(p.looker.Continue(t.Context(), p.found, p.b, MayLack))
+			end := time.Now().Add(-time.Minute).Truncate(time.Second)
+			p.Exec(t, `UPDATE weir.home SET forked_after = $1, gaps = tstzmultirange(tstzrange($1, $2))`, end.Add(-time.Minute), end)
+			late := Witness{Claims: []machine.Item{{ClaimedAt: end.Add(tt.after)}}}
+			if recorded, err := p.looker.ReportLate(t.Context(), p.found, late); !recorded || err != nil {
+				t.Fatalf("got %v (%v), want a longer gap", recorded, err)
+			}
+			var newEnd time.Time
+			p.must(p.Pool().QueryRow(t.Context(), `SELECT upper(gaps) FROM weir.home`).Scan(&newEnd))
+			if beyond := newEnd.Sub(late.latestClaim()); beyond <= 0 || (beyond > time.Millisecond) != tt.untilNow {
+				t.Errorf("the gap ends %s after the claim", beyond)
+			}
+		})
+	}
+}
