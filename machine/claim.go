@@ -60,7 +60,7 @@ type Claimer struct {
 	Runs Runs
 	// Routing chooses the items' routes.
 	Routing Routing
-	// Bills makes the claim set Item.Barred. A lane to a billing provider needs that, since its old items are packed.
+	// Bills makes the claim look among packed identities for Item.Barred. Only a billing provider's items are packed.
 	Bills bool
 
 	first *connect.Preceding // of ClaimEnqueued

@@ -27,7 +27,7 @@ type Item struct {
 	Route Route
 	// Refusals is last_error, if that has the code CodeRefusedBy.
 	Refusals string
-	// Barred is the reason for which it must be quarantined, or "": an earlier item with its identity was packed.
+	// Barred is the reason for which it must be quarantined, or "": an earlier item with its identity was packed or removed.
 	Barred string
 	// TakenOver reports that the claim found an expired lease: the attempt before has no recorded outcome.
 	TakenOver bool

@@ -86,6 +86,6 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 func (s *Store) Halts(ctx context.Context, exporter string) (id int64, err error) {
 	return fetch.Value[int64](ctx, s.db, "what stops the line", `
 SELECT coalesce((SELECT d.id FROM weir.deliveries d
-                  WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0
+                  WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0 AND d.quarantine_reason IS DISTINCT FROM 'removed'
                   ORDER BY d.id LIMIT 1), 0)`, exporter)
 }

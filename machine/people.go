@@ -28,6 +28,7 @@ WITH seen AS MATERIALIZED (
      ORDER BY s.id
 ), `
 
+// requeueSQL records whether the person has accepted the risk of repeating a removed item: see weir.repeat_reason().
 const requeueSQL = seenSQL + `changed AS (
     UPDATE weir.deliveries d
        SET state = 'pending',
@@ -42,10 +43,10 @@ const requeueSQL = seenSQL + `changed AS (
        AND d.lease_token = coalesce(s.token, d.lease_token)
        AND d.state = 'quarantined'
        AND d.abandoned_at IS NULL
-    RETURNING d.id
+    RETURNING d.id, (SELECT quarantine_reason FROM weir.deliveries WHERE id = d.id) AS former_reason
 )
-INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-SELECT $4, 'requeue', id, 'quarantined', 'pending', $5 FROM changed
+INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason, basis)
+SELECT $4, 'requeue', id, 'quarantined', 'pending', $5, CASE former_reason WHEN 'removed' THEN 'risk' END FROM changed
 RETURNING item_id`
 
 // Requeue makes a quarantined item due, after a person has fixed the cause (T9). mappingVersion is the item's version

@@ -90,7 +90,7 @@ func TestStates(t *testing.T) {
 func TestTriggerHasTheTablesEdges(t *testing.T) {
 	var definition string
 	err := pgtest.Migrated(t).Pool().QueryRow(t.Context(),
-		`SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgname = 'transition'`).Scan(&definition)
+		`SELECT prosrc FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE tgname = 'transition'`).Scan(&definition)
 	if err != nil {
 		t.Fatal(err)
 	}

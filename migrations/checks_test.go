@@ -14,7 +14,7 @@ func TestItemsPassNoCheckConstraints(t *testing.T) {
 	found := one[string](t, db, `SELECT coalesce(string_agg(conname, ' '), '') FROM pg_constraint
 		WHERE contype = 'c' AND conrelid IN ('weir.outbox'::regclass, 'weir.deliveries'::regclass)`)
 	if found != "" {
-		t.Errorf("move %s into weir.check_outbox() or weir.check_deliveries()", found)
+		t.Errorf("move %s into weir.check_item() or weir.check_delivery()", found)
 	}
 }
 
@@ -27,7 +27,6 @@ func TestChecksRaiseWhatTheConstraintsDid(t *testing.T) {
 		outbox() + ";" + outbox("source = ''") + " ON CONFLICT DO NOTHING",
 		outbox("order_key = ''", "tenant_key = ''"),
 		outbox("mode = 'x'", "source = ''"),
-		outbox() + `; ALTER TABLE weir.outbox DISABLE TRIGGER immutable; UPDATE weir.outbox SET mode = 'x'`,
 	}
 	for name, all := range violations {
 		if strings.HasPrefix(name, "outbox_tables_") { // another table, which has kept its constraints
@@ -80,7 +79,7 @@ func TestChecksAfterARestore(t *testing.T) {
 		verb     string
 		optional bool
 	}{{"ENABLE", true}, {"DISABLE", false}} {
-		db.Exec(t, `ALTER TABLE weir.outbox `+tt.verb+` TRIGGER well_formed`)
+		db.Exec(t, `ALTER TABLE weir.outbox `+tt.verb+` TRIGGER write_delivery`)
 		lacks, err := migrations.Lacks(t.Context(), pgtest.Open(t, db.URL(), nil))
 		optional := true
 		for _, p := range lacks {

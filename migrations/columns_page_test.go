@@ -14,7 +14,7 @@ import (
 const columnsSQL = `
 SELECT array_agg(concat_ws(' | ', column_name, replace(data_type, 'timestamp with time zone', 'timestamptz'),
        CASE WHEN NOT $2 THEN NULL
-            WHEN is_identity = 'YES' OR is_generated = 'ALWAYS' OR column_default = 'clock_timestamp()' THEN 'set by weir'
+            WHEN is_identity = 'YES' OR column_name = 'identity' OR column_default = 'clock_timestamp()' THEN 'set by weir'
             WHEN column_default IS NOT NULL THEN replace(column_default, '::text', '')
             WHEN is_nullable = 'YES' THEN 'NULL'
             ELSE 'required' END))

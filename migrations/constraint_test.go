@@ -153,7 +153,7 @@ const abandoned = "abandoned_at = now()"
 
 // violations: for each constraint, statements that it refuses, and that nothing else does.
 var violations = map[string][]string{
-	"outbox_pkey": {outbox("id = 7", "inserted_at = now()") + ";" + outbox("id = 7", "inserted_at = now()", "tenant_key = 'u'")},
+	"outbox_pkey": {twice(outbox())},
 	"outbox_subject_kind_window_is_only_for_relays": {`CREATE ROLE weir_test_producer; GRANT USAGE ON SCHEMA weir TO weir_test_producer; GRANT INSERT ON weir.outbox TO weir_test_producer; ` +
 		`SET LOCAL ROLE weir_test_producer; ` + outbox("subject_kind = 'window'")},
 	"outbox_id_check":                                     {outbox("id = 0"), outbox("id = -7")},
@@ -172,7 +172,7 @@ var violations = map[string][]string{
 	"outbox_source_has_1_to_255_characters":               {outbox("source = ''"), outbox("source = repeat('s', 256)")},
 	"outbox_quarantine_reason_is_a_lowercase_word":        {outbox("quarantine_reason = ''"), outbox("quarantine_reason = 'not known'"), outbox("quarantine_reason = repeat('q', 64)")},
 
-	"deliveries_pkey":             {twice(delivery())},
+	"deliveries_pkey":             {twice(delivery()), outbox("id = 7") + ";" + outbox("id = 7", "tenant_key = 'u'")},
 	"deliveries_state_check":      {delivery("state = 'sent'"), delivery("state = ''")},
 	"deliveries_from_state_check": {delivery("from_state = 'sent'")},
 	"deliveries_lease_check": {
@@ -460,7 +460,7 @@ func TestEveryConstraintHasAViolation(t *testing.T) {
 		 UNION ALL
 		SELECT (regexp_matches(prosrc, $$THEN '(\w+)'$$, 'g'))[1]
 		  FROM pg_proc
-		 WHERE oid IN ('weir.check_outbox'::regproc, 'weir.check_deliveries'::regproc))`)
+		 WHERE oid IN ('weir.check_item'::regproc, 'weir.check_delivery'::regproc))`)
 	for _, name := range inSchema {
 		if len(violations[name]) == 0 {
 			t.Errorf("constraint %s is violated by no test: add it to the table violations", name)
@@ -480,7 +480,8 @@ func TestNotNull(t *testing.T) {
 		  FROM pg_attribute a
 		  JOIN pg_class c ON c.oid = a.attrelid
 		 WHERE c.relnamespace = 'weir'::regnamespace AND c.relkind IN ('r', 'p') AND NOT c.relispartition AND c.relname <> 'migrations'
-		   AND a.attnum > 0 AND a.attnotnull AND a.attgenerated = ''`)
+		   AND a.attnum > 0 AND a.attnotnull AND a.attgenerated = ''
+		   AND (c.relname, a.attname) NOT IN (('outbox', 'identity'), ('deliveries', 'open'), ('deliveries', 'attention')) -- set by triggers`)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,10 @@
 package migrations_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -64,7 +66,6 @@ SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_e
 	var first string
 	for _, level := range levels {
 		db := pgtest.Migrated(t)
-		db.Exec(t, outbox("subject_ref = 'removed'")+";"+removeAll)
 		db.Exec(t, `INSERT INTO weir.holds (tenant_key, exporter, actor, reason) VALUES ('held', '', 'a', 'dispute')`)
 		db.Exec(t, outbox("subject_ref = 'sent'", fit)+";"+acceptAll+";"+outbox("subject_ref = 'open'", fit))
 		for _, tt := range [][2]string{
@@ -73,7 +74,6 @@ SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_e
 			{outbox("subject_ref = 'waits'", "quarantine_reason = 'unknown_customer'"), ""},
 			{outbox("subject_ref = 'held'", "tenant_key = 'held'", fit), ""},
 			{outbox("subject_ref = 'restored'", "inserted_at = now() - interval '2 days'", fit), ""},
-			{outbox("subject_ref = 'removed'", fit), ""},
 			{outbox("subject_ref = 'sent'"), "WE001"},
 			{outbox("subject_ref = 'open'"), "WE001"},
 			{outbox("subject_ref = 'space '"), "23514"},
@@ -83,11 +83,8 @@ SELECT string_agg(concat_ws(' ', subject_ref, i.state, quarantine_reason, last_e
 				t.Errorf("%s: want %q, got %q:\n%s", level, tt[1], code, tt[0])
 			}
 		}
-		if n := one[int](t, db, `SELECT count(*) FROM weir.removed_items`); n != 1 {
-			t.Errorf("%s: %d identities count as removed, want 1", level, n)
-		}
-		if n := one[int](t, db, `SELECT count(*) FROM weir.attention`); n != 4 {
-			t.Errorf("%s: %d items wait for a person, want 4", level, n)
+		if n := one[int](t, db, `SELECT count(*) FROM weir.attention`); n != 3 {
+			t.Errorf("%s: %d items wait for a person, want 3", level, n)
 		}
 		if got := one[string](t, db, outcome); first == "" {
 			first = got
@@ -109,27 +106,54 @@ func TestTwinBehindTheSnapshot(t *testing.T) {
 			db.Exec(t, tt.before)
 			conn := snapshot(t, db, level)
 			db.Exec(t, tt.after)
-			if code := commit(t, conn, usage("a", "2")); code != "40001" && code != "WE001" {
-				t.Errorf("%s, %s: want the producer to be told, got %q", level, name, code)
+			if code := commit(t, conn, usage("a", "2")); code != "40001" && code != "WE001" && barred(t, db) != "removed" {
+				t.Errorf("%s, %s: want the producer to be told, or the item to be stopped, got %q", level, name, code)
 			}
 		}
 	}
 }
 
-// A producer repeats an item that retention has just removed. The item is held, as if the producer had come later.
+// barred claims all due items, and returns why each must not be sent.
+func barred(t *testing.T, db *pgtest.DB) string {
+	t.Helper()
+	items, err := machine.NewStore(db.Pool(), machine.DefaultPolicy()).Sweep(t.Context(), machine.Claimer{Exporter: "stripe", Owner: "w"}, 0, 100)
+	succeeds(t, err)
+	var reasons []string
+	for _, it := range items {
+		reasons = append(reasons, cmp.Or(it.Barred, "none"))
+	}
+	return strings.Join(reasons, " ")
+}
+
+// A producer repeats an item that retention has just removed. The repeat is never sent.
 func TestRepeatOfARemovedItem(t *testing.T) {
-	for _, level := range levels {
+	for level, want := range map[string]string{
+		"READ COMMITTED":  "removed",
+		"REPEATABLE READ": "", // its snapshot has the item, so the repeat changes nothing
+		"SERIALIZABLE":    "removed",
+	} {
 		db := pgtest.Migrated(t)
 		db.Exec(t, usage("a", "1")+";"+acceptAll)
 		conn := snapshot(t, db, level)
 		db.Exec(t, removeAll)
-		code := commit(t, conn, usage("a", "1"))
-		if level == "SERIALIZABLE" && code == "40001" { // both have written this one item
-			code = commit(t, session(t, db, level), usage("a", "1"))
+		if code, got := commit(t, conn, usage("a", "1")), barred(t, db); code != "" || got != want {
+			t.Errorf("%s: got %q and the error %q, want %q", level, got, code, want)
 		}
-		got := one[string](t, db, `SELECT coalesce(string_agg(state || ' ' || quarantine_reason, ''), '') FROM weir.items`)
-		if code != "" || got != "quarantined removed" {
-			t.Errorf("%s: got %q and the error %q", level, got, code)
+		if !one[bool](t, db, `SELECT (SELECT count(*) FROM weir.outbox) = (SELECT count(*) FROM weir.deliveries)`) {
+			t.Errorf("%s: an item lacks its delivery", level)
+		}
+	}
+}
+
+// A relay sends an item during the transaction that repeats it. That must not fail the transaction.
+func TestRepeatBesideARelay(t *testing.T) {
+	for _, level := range levels {
+		db := pgtest.Migrated(t)
+		db.Exec(t, usage("a", "1"))
+		conn := snapshot(t, db, level)
+		db.Exec(t, acceptAll)
+		if code := commit(t, conn, usage("b", "1")+";"+usage("a", "1")); code != "" || pending(t, db) != "b=1" {
+			t.Errorf("%s: got the error %q, and %q is pending", level, code, pending(t, db))
 		}
 	}
 }
@@ -212,23 +236,15 @@ func TestUpgradeHashesOldItems(t *testing.T) {
 
 // A SERIALIZABLE producer doesn't read the highest id, and still gets past a sequence that stands behind.
 func TestSequenceBehindWhenSerializable(t *testing.T) {
-	for name, tt := range map[string]struct {
-		setUp    string
-		failures int
-	}{
-		"unused":                 {`SELECT setval('weir.outbox_id_seq', 1, false)`, 0},
-		"behind sent items":      {acceptAll + `; SELECT setval('weir.outbox_id_seq', 1)`, 0},
-		"among the unsent items": {`SELECT setval('weir.outbox_id_seq', 50)`, 1},
+	for name, setUp := range map[string]string{
+		"unused":                 `SELECT setval('weir.outbox_id_seq', 1, false)`,
+		"behind sent items":      acceptAll + `; SELECT setval('weir.outbox_id_seq', 1)`,
+		"among the unsent items": `SELECT setval('weir.outbox_id_seq', 50)`,
 	} {
 		db := pgtest.Migrated(t)
 		db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
 			SELECT 't', 'old' || i, 'test', '1', '{}' FROM generate_series(1, 100) i`)
-		db.Exec(t, tt.setUp)
-		for range tt.failures {
-			if code := commit(t, session(t, db, "SERIALIZABLE"), usage("new", "1")); code != "40001" {
-				t.Errorf("%s: want to be told to repeat, got %q", name, code)
-			}
-		}
+		db.Exec(t, setUp)
 		code := commit(t, session(t, db, "SERIALIZABLE"), usage("new", "1"))
 		if code != "" || !one[bool](t, db, `SELECT EXISTS (SELECT FROM weir.items WHERE subject_ref = 'new' AND id > 100)`) {
 			t.Errorf("%s: want the item behind all others, got the error %q", name, code)

@@ -151,7 +151,7 @@ func TestDocumentedRoles(t *testing.T) {
 		notes    = `INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason) VALUES ('a', 'requeue', 1, 'q', 'p', 'r')`
 		forges   = `INSERT INTO weir.deliveries (id, exporter, state) VALUES (7, 'stripe', 'pending')`
 		changes  = `UPDATE weir.outbox SET payload = '{}'`
-		ddl      = `ALTER TABLE weir.outbox DISABLE TRIGGER stage`
+		ddl      = `ALTER TABLE weir.outbox DISABLE TRIGGER write_delivery`
 		creates  = `CREATE FUNCTION weir.mine() RETURNS int LANGUAGE sql AS 'SELECT 1'`
 		disables = `SET session_replication_role = replica`
 		once     = `SELECT weir.record_usage('t', 'm', 1, 'an id')`

@@ -11,6 +11,13 @@ END
 $$;
 COMMIT;
 
+DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_repeat_key;
+CREATE UNIQUE INDEX CONCURRENTLY outbox_repeat_key ON weir.outbox (COALESCE("left"("substring"((payload ->> 'timestamp') COLLATE "C",
+        '^[-0-9T:]+'), 19), "left"(subject_ref, 48)), substr(sha256(identity || decode(replace( CASE
+        WHEN (payload::text COLLATE "C") ~ '\.[0-9]*0[],}]' THEN regexp_replace(payload::text COLLATE "C",
+        '("(?:[^"\\]|\\.)*")|\.0+(?![0-9])|(\.[0-9]*[1-9])0+(?![0-9])', '\1\2', 'g') ELSE payload::text END, chr(92),
+        repeat(chr(92), 2)), 'escape')), 1, 16));
+
 -- The previous release can't count a value of NULL, so it gets the 0 that today's counts. With the trigger and the check,
 -- producers neither fail nor wait while the table is read.
 CREATE OR REPLACE FUNCTION weir.zero_for_null() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
@@ -37,7 +44,56 @@ END
 $$;
 ALTER TABLE weir.usage VALIDATE CONSTRAINT usage_has_value;
 
+-- weir:before-objects
+
+-- The previous release has three generated columns, and Postgres can't make a column generated without rewriting its table.
+-- So triggers compute them.
+CREATE FUNCTION weir.derive_identity() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    NEW.identity := sha256(convert_to(concat_ws(E'\x1f', NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.exporter,
+                                                NEW.destination_account, NEW.mode, NEW.mapping_version), 'UTF8'));
+    RETURN NEW;
+END
+$$;
+CREATE FUNCTION weir.derive_flags() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    NEW.open := NEW.state IN ('pending', 'leased');
+    NEW.attention := NEW.state IN ('uncertain', 'rejected', 'quarantined') AND NEW.abandoned_at IS NULL;
+    RETURN NEW;
+END
+$$;
+
+-- As in the upgrade, all tables that producers write are locked within one lock timeout, in one of two orders.
+DO $$
+DECLARE
+    timeout      constant interval := current_setting('lock_timeout');
+    deadline     constant timestamptz := clock_timestamp() + timeout;
+    outbox_first constant boolean := random() < 0.5;
+    relation     text;
+BEGIN
+    FOREACH relation IN ARRAY CASE WHEN outbox_first THEN '{new_items,items,outbox,deliveries,packs,new_usage,usage}'
+                                   ELSE '{new_usage,usage,new_items,items,outbox,deliveries,packs}'::text[] END LOOP
+        EXECUTE format('SET LOCAL lock_timeout = %s; LOCK weir.%I',
+                       greatest(1, extract(epoch FROM deadline - clock_timestamp()) * 1000)::int, relation);
+    END LOOP;
+    EXECUTE format('SET LOCAL lock_timeout = %s', (extract(epoch FROM timeout) * 1000)::int);
+END
+$$;
+
+-- The previous release's claim doesn't look for removed identities.
+UPDATE weir.deliveries d
+   SET state = 'quarantined', from_state = d.state, quarantine_reason = 'removed', lease_owner = NULL, lease_expires_at = NULL
+ WHERE d.open
+   AND EXISTS (SELECT FROM weir.removed_items)
+   AND (SELECT true FROM weir.outbox o JOIN weir.removed_items USING (identity) WHERE o.id = d.id)
+   AND NOT EXISTS (SELECT FROM weir.operations WHERE item_id = d.id AND action = 'requeue' AND basis = 'risk');
+
 -- weir:after-objects
+
+CREATE TRIGGER write_identity BEFORE INSERT ON weir.outbox FOR EACH ROW EXECUTE FUNCTION weir.derive_identity();
+CREATE TRIGGER write_flags BEFORE INSERT OR UPDATE ON weir.deliveries FOR EACH ROW EXECUTE FUNCTION weir.derive_flags();
+ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER write_identity;
+ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER write_flags;
 
 ALTER VIEW weir.new_usage ALTER COLUMN value DROP DEFAULT;
 ALTER TABLE weir.usage ALTER COLUMN value SET NOT NULL;
@@ -58,6 +114,6 @@ ALTER TABLE weir.usage_partitions DROP COLUMN nulls;
 ALTER TABLE weir.packs DROP COLUMN digests;
 
 -- Each item that waits also has the last_error and the due time by which the previous release recognises its wait.
-ALTER TABLE weir.deliveries DROP COLUMN wait_reason, DROP COLUMN wait_key;
+ALTER TABLE weir.deliveries DROP COLUMN wait_reason, DROP COLUMN wait_key, DROP COLUMN fast_path;
 
 DROP VIEW weir.applied_source;

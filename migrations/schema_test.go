@@ -55,11 +55,11 @@ func TestLacksAreNamedAndMended(t *testing.T) {
 	pool := pgtest.Open(t, db.URL(), nil)
 	for _, harm := range []string{
 		`DROP INDEX weir.deliveries_open_idx, weir.deliveries_identity_idx, weir.deliveries_attention_idx`,
-		`ALTER TABLE weir.outbox DISABLE TRIGGER stage`,
+		`ALTER TABLE weir.outbox DISABLE TRIGGER write_delivery`,
 		`DROP TRIGGER immutable ON weir.outbox`,
 		`ALTER TABLE weir.attempts DROP CONSTRAINT attempts_pkey`,
-		`DROP FUNCTION weir.check_deliveries CASCADE`,
-		`ALTER TABLE weir.outbox DISABLE TRIGGER well_formed`,
+		`DROP FUNCTION weir.check_delivery CASCADE`,
+		`ALTER TABLE weir.deliveries DISABLE TRIGGER check_moved`,
 		`ALTER TABLE weir.outbox ENABLE TRIGGER USER`,
 		`ALTER TABLE weir.deliveries REPLICA IDENTITY NOTHING`,
 		`CREATE OR REPLACE FUNCTION weir.refuse_update() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'`,

@@ -42,13 +42,12 @@ func TestSequenceBehind(t *testing.T) {
 	}
 }
 
-// Rows that come in while a statement runs may have its next ids: then it fails, and nothing is lost.
+// A session that has checked the sequence already meets ids that are taken: it draws others.
 func TestIDsThatMeet(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Exec(t, usage("a", "1"))
-	pg := refusal(t, db, `SELECT setval('weir.outbox_id_seq', 1, false); ALTER TABLE weir.outbox DISABLE TRIGGER follow;`+usage("b", "1"))
-	if pg == nil || pg.ConstraintName != "deliveries_pkey" {
-		t.Errorf("want the producer to be told, got %v", pg)
+	db.Exec(t, usage("a", "1")+";"+usage("b", "1")+";"+usage("c", "1")+`; SELECT setval('weir.outbox_id_seq', 1);`+usage("d", "1"))
+	if got := one[string](t, db, `SELECT string_agg(id || subject_ref, ' ' ORDER BY id) FROM weir.items`); got != "1a 2b 3c 1000004d" {
+		t.Errorf("got %s", got)
 	}
 }
 

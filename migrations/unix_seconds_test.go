@@ -28,12 +28,17 @@ func TestRepeatWithOldUnixSecondsIsLeftOut(t *testing.T) {
 	}
 }
 
-func TestNewUnixSecondsSkipTheSearchForRepeats(t *testing.T) {
+// After a session's first row, the usual row calls one function.
+func TestUsualRowsTakeTheShortWay(t *testing.T) {
 	db := pgtest.Migrated(t)
-	db.Exec(t, `SET LOCAL track_functions = 'pl';`+fmt.Sprintf(unixSecondsSQL, "extract(epoch FROM now())::bigint")+`
-CREATE TABLE public.called AS SELECT funcname::text FROM pg_stat_xact_user_functions WHERE calls > 0`)
-	const sql = `SELECT string_agg(funcname, ' ') FROM public.called WHERE funcname IN ('check_outbox', 'unless_repeated')`
-	if got := one[string](t, db, sql); got != "check_outbox" {
-		t.Errorf("the insert has called %s", got)
+	conn := session(t, db, "READ COMMITTED")
+	_, err := conn.Exec(t.Context(), usage("first", "1")+`; SET track_functions = 'all';`+
+		fmt.Sprintf(unixSecondsSQL, "extract(epoch FROM now())::bigint")+
+		outbox("subject_ref = 'ordered'", "payload = jsonb_build_object('timestamp', now())", "order_key = 'k'", "traceparent = '00-01-02-01'"))
+	succeeds(t, err)
+	var called string
+	succeeds(t, conn.QueryRow(t.Context(), `SELECT string_agg(funcname || ' ' || calls, ', ') FROM pg_stat_xact_user_functions`).Scan(&called))
+	if called != "stage 2" {
+		t.Errorf("two inserts have called %s", called)
 	}
 }

@@ -49,17 +49,52 @@ func released(t *testing.T) *pgtest.DB {
 	return db
 }
 
+var (
+	generated = regexp.MustCompile(`(?m)^(    (?:identity bytea|open boolean|attention boolean)) GENERATED ALWAYS AS .* STORED`)
+	derives   = regexp.MustCompile(`weir\.derive_(identity|flags)|TRIGGER write_(identity|flags)`)
+)
+
+// withoutDerivation leaves out how three columns get their values. After a rollback, triggers compute what the previous
+// release has as generated columns.
+func withoutDerivation(statements []string) []string {
+	statements = slices.DeleteFunc(statements, derives.MatchString)
+	for i := range statements {
+		statements[i] = generated.ReplaceAllString(statements[i], "$1")
+	}
+	return statements
+}
+
 // A change of a table needs a step, and its way back in rollback.sql.
 func TestUpgradeAndRollbackOfThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	db := pgtest.AtVersion(t, migrations.Previous)
-	previous := structure(t, db)
-	sameStructure(t, structure(t, released(t)), previous)
+	previous := withoutDerivation(structure(t, db))
+	sameStructure(t, withoutDerivation(structure(t, released(t))), previous)
 
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
 	sameStructure(t, structure(t, db), structure(t, pgtest.Migrated(t)))
 	succeeds(t, migrations.Down(t.Context(), db.URL()))
-	sameStructure(t, structure(t, db), previous)
+	sameStructure(t, withoutDerivation(structure(t, db)), previous)
+}
+
+// After a rollback, the previous release's statements get the same values as from its generated columns. And the rollback
+// quarantines a repeat of a removed item, since that release would send it.
+func TestItemsAfterARollback(t *testing.T) {
+	t.Parallel()
+	const story = `
+SELECT string_agg(concat_ws(' ', subject_ref, state, d.quarantine_reason, open, attention, encode(identity, 'hex')), ', ' ORDER BY id)
+  FROM weir.outbox JOIN weir.deliveries d USING (id)`
+	play := func(db *pgtest.DB, between func()) string {
+		db.Exec(t, usage("removed", "1")+";"+removeAll+";"+usage("removed", "1"))
+		between()
+		db.Exec(t, usage(`a\é`, "1")+";"+acceptAll+";"+usage("b", "1")+";"+usage("b", "1"))
+		return one[string](t, db, story)
+	}
+	db := pgtest.Migrated(t)
+	got := play(db, func() { succeeds(t, migrations.Down(t.Context(), db.URL())) })
+	if want := play(pgtest.AtVersion(t, migrations.Previous), func() {}); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
 }
 
 func TestUpgradedReleasesEqualANewInstallation(t *testing.T) {

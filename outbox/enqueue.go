@@ -19,8 +19,7 @@ import (
 //
 // Enqueue leaves an existing item as it is. If its payload differs, the error is a *PayloadMismatchError; the receipts
 // are complete then, and tx is usable. With any other error there are no receipts. An error that wraps a *FieldError
-// means that nothing was sent to Postgres. An error from Postgres has aborted tx. It is an ErrPayloadMismatch too if
-// another transaction enqueued the item at the same moment: repeat the transaction to learn which item it is.
+// means that nothing was sent to Postgres. An error from Postgres has aborted tx.
 func Enqueue(ctx context.Context, tx pgx.Tx, items ...Item) ([]Receipt, error) {
 	return enqueue(ctx, items, anytx.Pgx(ctx, tx))
 }
@@ -41,9 +40,6 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 const (
 	// insert adds the new items, in their order. It asks the schema to omit existing ones: if the payload of one differs,
 	// weir.outbox would raise an error and end the transaction, and the caller should learn of it without that.
-	//
-	// Under SERIALIZABLE, looking for them would conflict with other producers. There the schema is asked to take such
-	// rows back instead. The last column says so.
 	insert = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
@@ -54,13 +50,9 @@ SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mod
        destination_account text, mode text, mapping_version text, payload jsonb,
        order_key text, source text, traceparent text, quarantine_reason text)
  WHERE first
-   AND CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN set_config('weir.twins', 'skip', true) IS NOT NULL
-            ELSE set_config('weir.twins', 'omit', true) IS NOT NULL END
+   AND set_config('weir.twins', 'omit', true) IS NOT NULL
     ON CONFLICT DO NOTHING
-RETURNING id, identity, current_setting('weir.twins', true) IS NOT DISTINCT FROM 'skip'`
-
-	// skipped returns the ids of the rows that the schema has taken back.
-	skipped = `SELECT unnest(current_setting($1::text)::bigint[])`
+RETURNING id, identity`
 
 	// differingKeys names the keys in which the payload of g differs from that of the item o.
 	differingKeys = `(
@@ -103,12 +95,11 @@ func enqueue(ctx context.Context, items []Item, run anytx.Runner) (receipts []Re
 // write runs the statements until each item has its id.
 func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
 	var mismatched []Mismatch
-	var skipping bool
 	receipts := make([]Receipt, len(lines))
 	inserted := func(scan anytx.Scan) error {
 		var id int64
 		var identity []byte
-		if err := scan(&id, &identity, &skipping); err != nil {
+		if err := scan(&id, &identity); err != nil {
 			return err
 		}
 		n, ok := firsts[hex.EncodeToString(identity)]
@@ -142,13 +133,7 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 			query, row = find, found
 		}
 		if err := run(query, string(given), row); err != nil {
-			return nil, fmt.Errorf("enqueue: %w", mismatchAtOnce(err))
-		}
-		if skipping {
-			if err := voidSkipped(receipts, run); err != nil {
-				return nil, fmt.Errorf("enqueue: %w", err)
-			}
-			skipping = false
+			return nil, fmt.Errorf("enqueue: %w", err)
 		}
 		missing = slices.DeleteFunc(slices.Clone(missing), func(l line) bool { return receipts[l.N].ID != 0 })
 	}
@@ -161,34 +146,6 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 		return receipts, fmt.Errorf("enqueue: %w", &PayloadMismatchError{mismatched})
 	}
 	return receipts, nil
-}
-
-// voidSkipped empties the receipts of the rows that the schema has taken back.
-func voidSkipped(receipts []Receipt, run anytx.Runner) error {
-	gone := map[int64]bool{}
-	err := run(skipped, "weir.skipped", func(scan anytx.Scan) error {
-		var id int64
-		err := scan(&id)
-		gone[id] = true
-		return err
-	})
-	for n, r := range receipts {
-		if gone[r.ID] {
-			receipts[n] = Receipt{}
-		}
-	}
-	return err
-}
-
-// mismatchAtOnce recognises the error that weir.outbox raises if another transaction has enqueued the identity with
-// another payload at the same moment.
-func mismatchAtOnce(err error) error {
-	var state interface{ SQLState() string }
-	var fields interface{ Field(byte) string } // Bun's driver has only the protocol's fields
-	if errors.As(err, &state) && state.SQLState() == "WE001" || errors.As(err, &fields) && fields.Field('C') == "WE001" {
-		return fmt.Errorf("%w: %w", ErrPayloadMismatch, err)
-	}
-	return err
 }
 
 // encode validates the items and adds their hashes. firsts has the index of the first item with each hash.

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrPayloadMismatch is returned if an item exists with another payload. Test with errors.Is. The error itself is a
-// *PayloadMismatchError, which names the items, or the error with which Postgres ended the transaction.
+// *PayloadMismatchError, which names the items.
 var ErrPayloadMismatch = errors.New("outbox: the item is there with another payload")
 
 // FieldError says which field of an item can't be stored, and why.

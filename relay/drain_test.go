@@ -96,7 +96,7 @@ func TestDrainGivesUpInAnOutage(t *testing.T) {
 		t.Errorf("%d items were sent into the outage", items)
 	}
 	p.say(nil)
-	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
+	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET next_attempt_at = now() WHERE open`)
 	if _, err := r.Drain(t.Context()); err != nil {
 		t.Error(err)

@@ -47,7 +47,7 @@ func TestHooksTellWhatHasCommitted(t *testing.T) {
 	})
 	enqueue(t, db.Pool(), "", 8)
 	// Item 6 has one attempt left, and item 8 none.
-	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
+	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET attempts = $1::int - (id = 6)::int, lease_token = 100, first_attempt_at = now() WHERE id IN (6, 8)`, r.config.Policy.MaxAttempts)
 	if _, err := r.Pass(t.Context(), "stripe", 10); err != nil {
 		t.Fatal(err)

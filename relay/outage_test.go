@@ -222,7 +222,7 @@ func lateOutcome(t *testing.T, before func(*pgtest.DB)) {
 		again.Store(true)
 		return exporter.Outcome{Kind: exporter.Accepted, Ref: "second"}
 	})
-	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
+	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	r := start(t, db.URL(), p, nil)
 	r.streams(t)
 	enqueue(t, db.Pool(), "", 1)

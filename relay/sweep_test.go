@@ -132,7 +132,7 @@ func TestLostWakeIsMadeUpFor(t *testing.T) {
 	l.peers = &presence.Presence{}
 	l.progress.claimed.set(time.Now())
 	enqueue(t, db.Pool(), "", 1)
-	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER USER`)
+	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET next_attempt_at = clock_timestamp() - interval '1 minute'`)
 	if err := newWatcher(&Relay{}).passedOver(t.Context(), l, time.Minute); err != nil {
 		t.Fatal(err)

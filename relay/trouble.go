@@ -42,7 +42,7 @@ var Steps = []Step{StepCommit, StepClaim, StepSweep, StepDue, StepSettle, StepPl
 var stepWork = map[Step]string{
 	StepCommit: "committing", StepClaim: "claiming new items", StepSweep: "searching for due items", StepDue: "claiming due items",
 	StepSettle: "recording outcomes", StepPlace: "agreeing on the destination with other relays", StepLook: "reading items",
-	StepHome: "identifying the database", StepStage: "giving new items their state", StepStream: "reading the WAL",
+	StepHome: "identifying the database", StepStage: "checking the outbox's trigger", StepStream: "reading the WAL",
 	StepCheckpoint: "saving the WAL position", StepRelays: "reporting to other relays", StepSchema: "checking the schema",
 	StepClock: "checking the clock", StepAttend: "recording that a relay works here", StepRow: "updating some items",
 }

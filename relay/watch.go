@@ -95,7 +95,7 @@ func (w *watcher) check(ctx context.Context) error {
 	default:
 		w.trouble.works(w.log, "", StepLook)
 		if err != nil {
-			w.trouble.failed(w.log, "", StepStage, "new items are not sent", err)
+			w.trouble.failed(w.log, "", StepStage, "your application can't enqueue items", err)
 		} else {
 			w.trouble.works(w.log, "", StepStage)
 		}

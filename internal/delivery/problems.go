@@ -49,7 +49,7 @@ var (
 	DueFails = problem.Declare(kind{Code: "trouble.due", Severity: page,
 		Title: "Claims pass over due items"})
 	StageFails = problem.Declare(kind{Code: "trouble.stage", Severity: page,
-		Title: "New items get no state"})
+		Title: "Your application can't enqueue items"})
 	PlaceFails = problem.Declare(kind{Code: "trouble.place", Severity: page,
 		Title: "Relays can't agree on a destination"})
 	RowFails = problem.Declare(kind{Code: "trouble.row", Severity: page,

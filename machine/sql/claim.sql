@@ -22,7 +22,7 @@
 \set note_route ''
 \set routes ''
 -- This one only in a lane that bills, whose old items are packed (scope.sql):
-\set barred NULL::text
+\set repeats_packed ''
 -- This one only if the transaction has enqueued the items itself (enqueued.sql):
 \set wanted_ids :ids
 -- And this one only after a failover or a restore (history.sql):
@@ -53,7 +53,9 @@ UPDATE weir.deliveries d
        :note_mapping
        :note_route
        lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second',
-       lease_token = d.lease_token + :token_step
+       lease_token = d.lease_token + :token_step,
+       -- Skips the triggers that check an update. They have to run for an expired lease, since they record its takeover.
+       fast_path = d.fast_path <> (d.state = 'pending' AND current_setting('weir.always_check', true) IS DISTINCT FROM 'on')
   FROM :locked_items
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id]) -- o.id = due.id, in a form that allows only one plan
  WHERE d.id = ANY (ARRAY[due.id])
@@ -74,5 +76,7 @@ RETURNING d.id, d.lease_token, d.attempts,
           d.cleared_at,
           CASE WHEN starts_with(d.last_error, 'left_to_others') THEN d.last_error ELSE '' END, -- Item.Refusals
           d.streamed,                                               -- Item.Route
-          coalesce(:barred, '')                                     -- Item.Barred
+          -- Item.Barred: an earlier item with this identity may have been sent.
+          coalesce(:repeats_packed
+                   (SELECT weir.repeat_reason(o.id, NULL) FROM weir.removed_items r WHERE r.identity = o.identity), '')
           :follows;

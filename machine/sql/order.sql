@@ -29,13 +29,14 @@
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
 -- part: first_in_line when stop_the_line
--- Items that their producer has quarantined (lease_token 0) were never in the line.
+-- Items that their producer has quarantined (lease_token 0) were never in the line, nor were repeats of removed items.
        AND c.id = :head_of_lane
        AND NOT EXISTS (
             SELECT FROM weir.deliveries e
              WHERE e.attention
                AND e.exporter = :exporter
-               AND e.lease_token > 0)
+               AND e.lease_token > 0
+               AND e.quarantine_reason IS DISTINCT FROM 'removed')
 
 -- part: head_of_lane
 -- The item that a lane with stop_the_line sends next: the earliest open replacement, since that takes the place of an

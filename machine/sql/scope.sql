@@ -16,9 +16,6 @@
 -- The claim that begins an item's first attempt notes the claimer's Mapping.
        mapping_id = CASE WHEN d.first_attempt_at IS NULL THEN :mapping_id ELSE d.mapping_id END,
 
--- part: barred when bills
--- Item.Barred. An insert doesn't look among packed identities for usage that is new, so each claim does.
-(SELECT weir.repeat_reason(o.id, earlier.id) FROM weir.packed_entry(o.identity) earlier WHERE earlier.id <> o.id)
-
--- part: barred
-NULL::text
+-- part: repeats_packed when bills
+-- An insert doesn't look among packed identities for usage that is new, so each claim does.
+(SELECT weir.repeat_reason(o.id, earlier.id) FROM weir.packed_entry(o.identity) earlier WHERE earlier.id <> o.id),

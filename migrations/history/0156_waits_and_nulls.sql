@@ -1,6 +1,7 @@
 ALTER TABLE weir.deliveries
     ADD COLUMN IF NOT EXISTS wait_reason text,
-    ADD COLUMN IF NOT EXISTS wait_key text;
+    ADD COLUMN IF NOT EXISTS wait_key text,
+    ADD COLUMN IF NOT EXISTS fast_path boolean NOT NULL DEFAULT false;
 COMMIT;
 
 ALTER TABLE weir.packs ADD COLUMN IF NOT EXISTS digests bytea;
@@ -110,8 +111,8 @@ SELECT 'trigger ' || unnest('{
     windows.note_changed, windows.note_release, windows.note_removed, windows.note_tenant, windows.refuse_old_relay,
     windows.unname}'::text[])) AS objects;
 
--- An upgrade from before version 155 replaces triggers that producers run. So producers wait from here on, and all
--- conversions that read many items come earlier.
+-- The upgrade replaces triggers that producers run. So producers wait from here on, and all conversions that read many items
+-- come earlier.
 --
 -- All tables that producers write are locked within one lock timeout. If the upgrade waited for one of them later, Postgres
 -- could find a deadlock and fail the producer. An application may write the outbox before its usage, or after. So each try
@@ -124,19 +125,19 @@ DECLARE
     outbox_first constant boolean := random() < 0.5;
     o            record;
 BEGIN
-    IF version >= 155 THEN
-        RETURN;
-    ELSIF version < 86 THEN
+    IF version < 86 THEN
         LOCK weir.followed_meters IN EXCLUSIVE MODE;
     END IF;
     FOR o IN
         SELECT *
           FROM (SELECT DISTINCT false, 1, tgrelid::regclass, 'SHARE ROW EXCLUSIVE'
                   FROM weir.followed_meters JOIN pg_trigger ON tgfoid = to_regproc('weir.table_' || source) AND tgparentid = 0
+                 WHERE version < 155
                  UNION ALL
                 SELECT of_outbox, place, to_regclass(name), 'ACCESS EXCLUSIVE'
                   FROM (VALUES (false, 2, 'weir.new_usage'), (false, 3, 'weir.usage'),
-                               (true, 1, 'weir.new_items'), (true, 2, 'weir.items'), (true, 3, 'weir.outbox'))
+                               (true, 1, 'weir.new_items'), (true, 2, 'weir.items'), (true, 3, 'weir.outbox'),
+                               (true, 4, 'weir.deliveries'))
                        own (of_outbox, place, name)) wanted (of_outbox, place, relation, mode)
          WHERE relation IS NOT NULL
          ORDER BY of_outbox <> outbox_first, place
@@ -153,6 +154,12 @@ BEGIN
 END
 $$;
 
+-- None of these rewrites a table. The two functions exist after a rollback.
+DROP FUNCTION IF EXISTS weir.derive_identity, weir.derive_flags CASCADE;
+DROP INDEX IF EXISTS weir.outbox_repeat_key;
+ALTER TABLE weir.outbox ALTER identity DROP EXPRESSION IF EXISTS;
+ALTER TABLE weir.deliveries ALTER open DROP EXPRESSION IF EXISTS, ALTER attention DROP EXPRESSION IF EXISTS;
+
 -- weir:after-objects
 
 DO $$
@@ -160,8 +167,10 @@ BEGIN
     EXECUTE concat((SELECT string_agg(format('GRANT SELECT ON weir.applied_source TO %s', grantee::regrole), ';')
                       FROM pg_class, aclexplode(relacl)
                      WHERE oid = 'weir.migrations'::regclass AND privilege_type = 'SELECT' AND grantee NOT IN (0, relowner)));
+    EXECUTE concat((SELECT string_agg(format('GRANT EXECUTE ON FUNCTION weir.vet TO %s', grantee::regrole), ';')
+                      FROM pg_proc, aclexplode(proacl)
+                     WHERE oid = 'weir.enqueue'::regproc AND grantee NOT IN (0, proowner)));
 END
 $$;
 
--- This comes last, since writers of raw usage wait from here on.
 ALTER TABLE weir.usage ALTER COLUMN value DROP NOT NULL;

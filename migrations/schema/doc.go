@@ -55,17 +55,18 @@
 //
 // # Triggers as checks
 //
-// Triggers have replaced the check constraints of weir.outbox and weir.deliveries, because they cost less. Their errors
-// have the same SQLSTATE, message, table and constraint name. This differs:
+// Triggers take the place of check constraints and generated columns in weir.outbox and weir.deliveries, because they cost
+// less. Their errors have the SQLSTATE, message, table and constraint name of a check constraint. This differs:
 //
 //   - The rules aren't in pg_constraint, and an error's detail names the item instead of listing the whole row.
-//   - DISABLE TRIGGER USER or ALL switches the rules off. After you enable the triggers again, as a restore with
+//   - With DISABLE TRIGGER USER or ALL, an insert must give the columns identity, open and attention itself, and an update
+//     of a delivery's state must set open and attention. After you enable the triggers again, as a restore with
 //     --disable-triggers does, weir doctor prints the statements that make them hold for replica sessions too.
-//   - A row with two faults may get the error of the other: 23514 instead of 23502 for a NULL in weir.outbox, and 23001
-//     instead of 23514 for an UPDATE of weir.deliveries that also isn't a transition.
-//   - A BEFORE trigger on weir.outbox whose name sorts after well_formed changes rows after their check.
-//   - Rows that a trigger of yours inserts into weir.deliveries aren't checked, nor those that a subscription applies
-//     to it or a full dump restores.
+//   - A row with two faults may get the error of the other: 23514 instead of 23502 for a NULL in weir.outbox.
+//   - A BEFORE trigger on weir.outbox whose name sorts after write_delivery must neither change nor skip a row.
+//   - A row that is inserted into weir.deliveries with a value for open isn't checked, as in a dump or a subscription.
+//   - The relay's claim of a pending item and its acceptance skip the checks, unless the setting weir.always_check is on.
+//     The servers of tests and simulations have it on.
 //
 // # Locks of a migration
 //

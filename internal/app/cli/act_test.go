@@ -178,7 +178,7 @@ func TestPreviewIsFenced(t *testing.T) {
 	late := stage(t, db, "d", machine.Quarantined)
 	c.confirm("why", "abandon", arg(moved)).wants(exitOK, "1 item moved")
 	db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER USER`)
-	db.Exec(t, `UPDATE weir.outbox SET subject_ref = 'another history' WHERE id = $1`, other)
+	db.Exec(t, `UPDATE weir.outbox SET subject_ref = 'another history', identity = sha256('another') WHERE id = $1`, other)
 	db.Exec(t, `ALTER TABLE weir.outbox ENABLE TRIGGER USER`)
 	c.run("abandon", "--yes", "--token", token, "--reason", "why").wants(exitFailed, "run the preview again")
 	c.run("requeue", "--yes", "--token", token, "--reason", "why", "--tenant", "t1").wants(exitUsage, "remove the ids and filters")

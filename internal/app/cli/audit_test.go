@@ -18,8 +18,8 @@ func TestAuditReachesEveryOutput(t *testing.T) {
 	s.enqueue("deleted")
 	s.start()
 	s.exports(`weir_incomplete_items{missing="delivery"} 0`, `weir_incomplete_items{missing="intent"} 0`)
-	s.sql(`ALTER TABLE weir.outbox DISABLE TRIGGER stage`)
-	s.enqueue("unstaged")
+	s.sql(`SET LOCAL session_replication_role = replica;
+		INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) VALUES ('t', 'unstaged', 'test', '{}')`)
 	s.sql(`SET LOCAL session_replication_role = replica; DELETE FROM weir.outbox WHERE subject_ref = 'deleted'`)
 	s.exports(`weir_incomplete_items{missing="delivery"} 1`, `weir_incomplete_items{missing="intent"} 1`)
 	for _, command := range [][]string{{"status"}, {"top"}, {"doctor", "--offline"}} {

@@ -78,9 +78,8 @@ func uncounted(s *scene) map[string]string {
 
 // torn is an item without its delivery.
 func torn(s *scene) map[string]string {
-	s.db.Exec(s.t, `ALTER TABLE weir.outbox DISABLE TRIGGER stage`)
-	s.db.Exec(s.t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'r', 'test', '1', '{}')`)
-	s.db.Exec(s.t, `ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER stage`)
+	s.db.Exec(s.t, `SET LOCAL session_replication_role = replica;
+		INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'r', 'test', '1', '{}')`)
 	return nil
 }
 

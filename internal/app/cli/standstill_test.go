@@ -40,8 +40,8 @@ var standstills = []standstill{
 		`CREATE FUNCTION public.keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'`,
 		`CREATE TRIGGER keep BEFORE UPDATE ON weir.deliveries FOR EACH ROW EXECUTE FUNCTION public.keep()`},
 		"rehearsal: trigger on weir.deliveries", "no claim gets it", "no claim gets it", `weir_trouble{exporter="stripe",step="due"}`, "(step due) has failed"},
-	{"the trigger of `weir.outbox` switched off", []string{`ALTER TABLE weir.outbox DISABLE TRIGGER stage`},
-		"rehearsal: ENABLE ALWAYS TRIGGER stage", "ENABLE ALWAYS TRIGGER stage", "new items are not sent", `weir_trouble{exporter="",step="stage"}`, "(step stage) has failed"},
+	{"the trigger of `weir.outbox` switched off", []string{`ALTER TABLE weir.outbox DISABLE TRIGGER write_delivery`},
+		"rehearsal: the trigger write_delivery", "the trigger write_delivery", "your application can't enqueue items", `weir_trouble{exporter="",step="stage"}`, "(step stage) has failed"},
 	{"a table locked by a session that stays", []string{`LOCKED`},
 		"rehearsal: lock timeout", "(step look) has failed", "the relay can't read or claim items", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
 	{"the role may not log in any more", []string{`ALTER ROLE ROLE NOLOGIN`, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'ROLE'`},
@@ -111,7 +111,7 @@ func TestNothingStandsStillInSilence(t *testing.T) {
 			awaitMessage(t, &s.said, "replication: streaming")
 		}
 		s.harm(tt.harm)
-		if tt.harm[0] != "LOCKED" { // it would wait too
+		if tt.harm[0] != "LOCKED" && !strings.HasSuffix(tt.harm[0], "write_delivery") { // it would wait too, or fail
 			s.enqueue("late")
 		}
 	}

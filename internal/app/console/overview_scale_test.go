@@ -26,9 +26,9 @@ import (
 const manySQL = `
 SET LOCAL session_replication_role = replica;
 ALTER TABLE weir.outbox DISABLE TRIGGER USER;
-INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, payload)
+INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, mode, mapping_version, identity, payload)
 SELECT 't' || n %% 500, CASE n %% 10 WHEN 0 THEN 'window' ELSE 'usage' END, 'usage/tokens/2026-01-01T10:00:00Z/' || n, 'test', '1',
-       '{"value": "1", "timestamp": "2026-01-01T10:00:00Z"}'
+       sha256(n::text::bytea), '{"value": "1", "timestamp": "2026-01-01T10:00:00Z"}'
   FROM generate_series(1, %[1]d) n;
 INSERT INTO weir.deliveries (id, exporter, state, accepted_at, quarantine_reason)
 SELECT id, 'stripe', state, CASE state WHEN 'accepted' THEN now() END, CASE state WHEN 'quarantined' THEN 'meter_inactive' END

@@ -129,8 +129,8 @@ func TestLostAndBilledTwice(t *testing.T) {
 	_, err := store.Confirm(ctx, []machine.Ref{late})
 	p.ok(err)
 
-	p.db.Exec(t, `ALTER TABLE weir.outbox DISABLE TRIGGER stage`)
-	p.commit(2, "stripe", "acme", "")
+	p.db.Exec(t, `SET LOCAL session_replication_role = replica;
+		INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload) VALUES ('acme', 'a', 'test', '{}'), ('acme', 'b', 'test', '{}')`)
 	p.audit()
 	p.get("/").has("2 rows are lost.", "Lost 2 ", "Billed twice 0 ", "weir mend")
 	p.db.Exec(t, `UPDATE weir.audits SET at = now() - interval '27 hours', next_at = now() - interval '27 hours'`)

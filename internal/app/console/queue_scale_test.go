@@ -24,8 +24,8 @@ func manyItems(t *testing.T) int {
 const settledSQL = `
 SET LOCAL session_replication_role = replica;
 ALTER TABLE weir.outbox DISABLE TRIGGER USER;
-INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload)
-SELECT 't' || n %% 997, n, 'test', '1', jsonb_build_object('customer', 'cus_' || n %% 997, 'meter', 'tokens', 'value', 1) FROM generate_series(1, %[1]d) n;
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, identity, payload)
+SELECT 't' || n %% 997, n, 'test', '1', sha256(n::text::bytea), jsonb_build_object('customer', 'cus_' || n %% 997, 'meter', 'tokens', 'value', 1) FROM generate_series(1, %[1]d) n;
 INSERT INTO weir.deliveries (id, exporter, state, accepted_at, quarantine_reason)
 SELECT id, 'stripe', CASE WHEN waits THEN 'quarantined' ELSE 'accepted' END, CASE WHEN NOT waits THEN now() END, CASE WHEN waits THEN 'odd' || id %% 7 END
   FROM generate_series(1, %[1]d) id, LATERAL (SELECT id %% 100 = 0 AS waits) w;

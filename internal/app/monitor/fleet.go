@@ -260,7 +260,7 @@ SELECT l.lane, u.id AS first, u.since, u.source, ` + closing.AtSQL + ` AS closes
             ELSE (SELECT count(*) FROM (` + openSQL + ` LIMIT $3) d) END AS open,
        CASE WHEN l.lane = ANY ($4::text[])
             THEN (SELECT a.id FROM weir.attention a
-                   WHERE a.lane = l.lane AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
+                   WHERE a.lane = l.lane AND a.reason <> 'removed' AND (SELECT d.lease_token > 0 FROM weir.deliveries d WHERE d.id = a.id)
                    ORDER BY a.id LIMIT 1) END AS halted_by
   FROM ((SELECT lane FROM waiting WHERE n > 0 LIMIT 100) UNION SELECT unnest($1::text[] || $4::text[])) l
   LEFT JOIN LATERAL (

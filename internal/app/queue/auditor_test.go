@@ -74,7 +74,7 @@ VALUES ('t', 'window', 'usage/m/2020-02-02T07:00:00Z/2020-02-02T08:00:00Z/1', 'q
 	if b := a.finds("an item", item, 2499, 1, false); b.Sending.IntPart() != 7 {
 		t.Errorf("want 7 on their way, got %+v", b)
 	}
-	const move = unnoted + `ALTER TABLE weir.deliveries DISABLE TRIGGER USER; UPDATE weir.deliveries SET `
+	const move = unnoted + `ALTER TABLE weir.deliveries DISABLE TRIGGER transition; UPDATE weir.deliveries SET `
 	if b := a.finds("it is accepted", move+`state = 'accepted', accepted_at = now()`, 2499, 1, false); b.Uncompared.IntPart() != 7 || !b.Sending.IsZero() {
 		t.Errorf("want 7 not compared, got %+v", b)
 	}

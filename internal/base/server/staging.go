@@ -7,9 +7,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// ErrUnstaged reports that new items get no row in weir.deliveries, since the trigger that inserts it was dropped or
-// disabled. Test with errors.Is.
-var ErrUnstaged = errors.New("the trigger stage of weir.outbox was dropped or disabled, so new items are never sent: ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER stage, then run weir mend")
+// ErrUnstaged reports that inserts into weir.outbox fail, since the trigger that gives an item its identity and its row in
+// weir.deliveries was dropped or disabled. Test with errors.Is.
+var ErrUnstaged = errors.New("the trigger write_delivery of weir.outbox was dropped or disabled, so your application can't enqueue items: run weir migrate up")
 
 // StagedSQL reports whether new items get their row in weir.deliveries.
 const StagedSQL = `
@@ -19,7 +19,7 @@ const StagedSQL = `
 
 // Staging returns ErrUnstaged if new items get no row in weir.deliveries.
 func Staging(ctx context.Context, db fetch.Writer) error {
-	there, err := fetch.Value[bool](ctx, db, "find the trigger stage", `SELECT `+StagedSQL)
+	there, err := fetch.Value[bool](ctx, db, "find the trigger write_delivery", `SELECT `+StagedSQL)
 	if err == nil && !there {
 		return ErrUnstaged
 	}

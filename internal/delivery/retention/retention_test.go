@@ -24,8 +24,9 @@ func items(n int, lane, state string, enqueued, settled int) string {
 SET LOCAL session_replication_role = replica;
 ALTER TABLE weir.outbox DISABLE TRIGGER USER;
 WITH o AS (
-    INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, inserted_at)
-    SELECT 't', gen_random_uuid(), '%s', 'test', '1', '{}', now() - interval '%d days' FROM generate_series(1, %d)
+    INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload, inserted_at, identity)
+    SELECT 't', ref, '%s', 'test', '1', '{}', now() - interval '%d days', sha256(ref::bytea)
+      FROM (SELECT gen_random_uuid()::text AS ref FROM generate_series(1, %d)) refs
     RETURNING id, exporter
 )
 INSERT INTO weir.deliveries (id, exporter, state, last_error, accepted_at, confirmed_at, quarantine_reason, abandoned_at, abandoned_by, abandon_reason)

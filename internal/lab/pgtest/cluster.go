@@ -3,7 +3,9 @@ package pgtest
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -18,7 +20,19 @@ import (
 func Cluster(t testing.TB, opts postgres.Options) *postgres.Cluster {
 	t.Helper()
 	opts.NoFsync = true
+	opts.Settings = withChecks(opts.Settings)
 	return own(t, func(ctx context.Context) (*postgres.Cluster, error) { return postgres.Start(ctx, opts) })
+}
+
+// withChecks returns the settings, and has the triggers check the relay's usual claim and acceptance too. A benchmark measures
+// them as they are in production.
+func withChecks(settings map[string]string) map[string]string {
+	all := map[string]string{}
+	if bench := flag.Lookup("test.bench"); bench == nil || bench.Value.String() == "" {
+		all["weir.always_check"] = "on"
+	}
+	maps.Copy(all, settings)
+	return all
 }
 
 func own(t testing.TB, start func(context.Context) (*postgres.Cluster, error)) *postgres.Cluster {
@@ -55,7 +69,7 @@ func local(ctx context.Context) (string, func() error, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	c, err := postgres.Start(ctx, postgres.Options{From: files, NoFsync: true, Settings: sharedSettings, Env: []string{keepMemory}})
+	c, err := postgres.Start(ctx, postgres.Options{From: files, NoFsync: true, Settings: withChecks(sharedSettings), Env: []string{keepMemory}})
 	if err != nil {
 		return "", nil, err
 	}

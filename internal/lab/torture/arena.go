@@ -33,7 +33,7 @@ func openIn(ctx context.Context, o Options, dir string, days int) (_ *Arena, err
 	a := &Arena{options: o, setUp: postgres.Options{NoFsync: true, Dir: dir, Settings: map[string]string{
 		// The runs cut the log off themselves, and keep nothing from one to the next.
 		"wal_keep_size": "0", "max_wal_size": "64MB", "log_min_messages": "log",
-		"max_prepared_transactions": "20",
+		"max_prepared_transactions": "20", "weir.always_check": "on",
 	}}}
 	if o.blows {
 		a.setUp.Settings["wal_keep_size"] = "64MB" // for backups and standbys

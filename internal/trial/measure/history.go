@@ -78,7 +78,7 @@ func addHistory(ctx context.Context, db *pgx.Conn, years int, o YearsOptions) er
 	return Fill(ctx, db, values.Replace(strings.Join(fillSQL, ";"))+"; DROP VIEW history")
 }
 
-// Fill runs statements without the tables' triggers, and builds the indexes afterwards, which is several times faster.
+// Fill runs statements as a replica, which stages no items, and builds the indexes afterwards, which is several times faster.
 // Each item that they add stands for one row of usage.
 func Fill(ctx context.Context, db *pgx.Conn, statements string) error {
 	err := pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
@@ -92,9 +92,7 @@ SELECT string_agg('DROP INDEX ' || indexrelid::regclass, ';'), string_agg(pg_get
 		}
 		_, err = tx.Exec(ctx, `
 SET LOCAL session_replication_role = replica; SET LOCAL timezone = 'UTC'; SET LOCAL statement_timeout = 0; SET LOCAL jit = off;
-SET LOCAL maintenance_work_mem = '256MB'; SET LOCAL max_parallel_maintenance_workers = 0;
-ALTER TABLE weir.outbox DISABLE TRIGGER well_formed; ALTER TABLE weir.deliveries DISABLE TRIGGER check_added;`+drop+";"+statements+";"+create+`;
-ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER well_formed; ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER check_added`)
+SET LOCAL maintenance_work_mem = '256MB'; SET LOCAL max_parallel_maintenance_workers = 0;`+drop+";"+statements+";"+create)
 		return err
 	})
 	if err == nil {

@@ -82,12 +82,12 @@ func (r *Rig) Vacuum(ctx context.Context) error {
 	return r.Exec(ctx, "vacuum", `VACUUM (ANALYZE) weir.outbox, weir.deliveries`)
 }
 
-// addSettled inserts n accepted items. It disables the trigger that would stage them as pending; the rows are as the
-// trigger and an accept would have left them.
+// addSettled inserts n accepted items. It acts as a replica, so the trigger doesn't stage them as pending;
+// the rows are as the trigger and an accept would have left them.
 func (r *Rig) addSettled(ctx context.Context, n int) error {
 	err := r.Exec(ctx, fmt.Sprintf("add %d settled items", n), fmt.Sprintf(`
 DO $$ BEGIN
-ALTER TABLE weir.outbox DISABLE TRIGGER stage;
+SET LOCAL session_replication_role = replica;
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 SELECT 'settled', 'settled:' || txid_current() || ':' || g, '%s', 'test', '1', %s
   FROM generate_series(1, %d) g;
@@ -96,7 +96,6 @@ SELECT o.id, o.exporter, 'accepted', 'leased', 1, 1, o.inserted_at, o.inserted_a
   FROM weir.outbox o
  WHERE o.tenant_key = 'settled'
    AND NOT EXISTS (SELECT FROM weir.deliveries d WHERE d.id = o.id);
-ALTER TABLE weir.outbox ENABLE TRIGGER stage;
 END $$`, WeirLane, payload, n))
 	if err != nil {
 		return err

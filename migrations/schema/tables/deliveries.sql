@@ -1,8 +1,9 @@
 -- Where each item stands. One narrow row an item, rewritten at every transition.
--- The rules for a row are in weir.check_deliveries(), since Postgres would parse CHECK constraints for every statement.
+-- The rules for a row are in weir.check_delivery(), since Postgres would parse CHECK constraints for every statement.
 --
 -- No index may name a column that a claim changes (state, lease_*, attempts, next_attempt_at), not even
--- in its predicate: every claim would then be a non-HOT update. Indexes stand on generated columns instead.
+-- in its predicate: every claim would then be a non-HOT update. Indexes use open and attention instead.
+-- weir.check_delivery() derives these two: Postgres would parse generated columns for every statement too.
 --
 -- A claim makes the row half as long again, and a sweep claims whole pages of rows at once: the fillfactor leaves
 -- room on each page for a second version of every row, or half of a sweep's updates would leave their pages.
@@ -19,9 +20,8 @@ CREATE TABLE weir.deliveries (
     confirmed_at      timestamptz,
     abandoned_at      timestamptz,
     attempts          integer NOT NULL DEFAULT 0,                            -- +1 at every claim, so a crash counts
-    open              boolean NOT NULL GENERATED ALWAYS AS (state = ANY (ARRAY['pending', 'leased'])) STORED,
-    attention         boolean NOT NULL GENERATED ALWAYS AS ((state = ANY (ARRAY['uncertain', 'rejected',
-        'quarantined'])) AND abandoned_at IS NULL) STORED,
+    open              boolean NOT NULL,                                      -- pending or leased
+    attention         boolean NOT NULL,                                      -- uncertain, rejected or quarantined, and not abandoned
     exporter          text COLLATE "C" NOT NULL,
     state             text NOT NULL,
     from_state        text,                                                  -- what the last transition left; NULL: none yet
@@ -34,9 +34,8 @@ CREATE TABLE weir.deliveries (
     abandoned_by      text,
     abandon_reason    text,
 
-    -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here. The
-    -- index also tells a producer of an item that its snapshot hides, or that it may not read: see weir.stage_item().
-    -- It is the only one that finds an item by its identity: see weir.by_identity().
+    -- Two transactions that enqueue one identity at once don't see each other's rows, but wait for each other here.
+    -- The index is the only one that finds an item by its identity: see weir.by_identity() and weir.stage_item().
     identity_hash     bigint,
 
     -- When the provider was last known not to have the item: by its sums, or by a person who accepted the risk.
@@ -49,6 +48,10 @@ CREATE TABLE weir.deliveries (
     wait_reason       text,                                                  -- why it waits on purpose; NULL: it doesn't
     wait_key          text,                                                  -- what must end before it is due; NULL: only its delay
 
+    -- The claim of a pending item and the acceptance flip this, and so skip the triggers that check an update. They don't if
+    -- the setting weir.always_check is on, as in tests. The value itself means nothing.
+    fast_path         boolean NOT NULL DEFAULT false,
+
     CONSTRAINT deliveries_pkey PRIMARY KEY (id) WITH (fillfactor=100) -- it grows at its end, so full pages save splits
 ) WITH (fillfactor=40, autovacuum_vacuum_scale_factor=0.01, autovacuum_vacuum_insert_scale_factor=0.05);
 
@@ -56,8 +59,7 @@ CREATE TABLE weir.deliveries (
 CREATE INDEX deliveries_attention_idx ON weir.deliveries (id) WHERE attention;
 
 -- The accepted items that wait for evidence, and how long each has waited. A claim changes neither column, so it
--- stays HOT, and accepting an item, which is never HOT, writes one entry of 16 bytes more. A generated column
--- would do the same, but adding one rewrites the table.
+-- stays HOT, and accepting an item, which is never HOT, writes one entry of 16 bytes more.
 CREATE INDEX deliveries_awaiting_idx ON weir.deliveries (accepted_at) WITH (fillfactor='100')
         WHERE accepted_at IS NOT NULL AND confirmed_at IS NULL;
 

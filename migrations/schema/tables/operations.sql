@@ -16,6 +16,7 @@ CREATE TABLE weir.operations (
     past_horizon boolean NOT NULL DEFAULT false,
 
     -- What a recovery rests on: evidence, the person's word, or an accepted risk. NULL if 0.3.0 or earlier wrote the row.
+    -- The requeue of an item that was quarantined as removed is an accepted risk too.
     basis        text,
 
     CONSTRAINT operations_pkey PRIMARY KEY (id),

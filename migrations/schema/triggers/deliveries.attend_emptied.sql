@@ -1,1 +1,1 @@
-CREATE TRIGGER attend_emptied AFTER TRUNCATE ON weir.deliveries FOR EACH STATEMENT EXECUTE FUNCTION weir.attend();
+CREATE TRIGGER attend_emptied AFTER TRUNCATE ON weir.deliveries FOR EACH STATEMENT EXECUTE FUNCTION weir.end_attention();

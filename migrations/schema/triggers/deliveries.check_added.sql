@@ -1,5 +1,5 @@
--- weir.stage() makes its rows well formed, and an enqueue doesn't pay for reading them again.
-CREATE TRIGGER check_added AFTER INSERT ON weir.deliveries REFERENCING NEW TABLE AS written FOR EACH STATEMENT
-        WHEN (pg_trigger_depth() = 0) EXECUTE FUNCTION weir.check_deliveries();
+-- weir.stage() makes its rows well formed, and sets open itself.
+CREATE TRIGGER check_added BEFORE INSERT ON weir.deliveries FOR EACH ROW WHEN (new.open IS NULL)
+        EXECUTE FUNCTION weir.check_delivery();
 
 ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER check_added;

@@ -25,6 +25,7 @@ func Launch(ctx context.Context, o postgres.Options) (_ *Server, err error) {
 		return nil, err
 	}
 	s.Folder = filepath.Dir(s.Clock.File)
+	o.Settings["weir.always_check"] = "on"
 	if s.Cluster, err = postgres.Start(ctx, o); err != nil {
 		return nil, err
 	}

@@ -10,10 +10,8 @@ AS $function$
 #variable_conflict use_variable
 DECLARE
     item   bigint;
-    before text := coalesce(current_setting('weir.unfit', true), '');
-    unfit  text; -- an assignment, unlike PERFORM, runs no query
+    vetted text; -- an assignment, unlike PERFORM, runs no query
 BEGIN
-    unfit := set_config('weir.unfit', 'refuse', true); -- an error takes it back too
     FOR run IN 1..10 LOOP -- retention may remove the existing item between the two statements
         INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                                  mapping_version, payload, order_key, source, traceparent, quarantine_reason)
@@ -21,6 +19,9 @@ BEGIN
                 mapping_version, payload, order_key, source, traceparent, quarantine_reason)
         ON CONFLICT DO NOTHING
         RETURNING id INTO item;
+        IF FOUND AND quarantine_reason IS NULL THEN
+            vetted := weir.vet(exporter, subject_kind, subject_ref, payload);
+        END IF;
         EXIT WHEN FOUND;
         SELECT o.id INTO item
           FROM weir.existing_item(weir.identity(tenant_key, subject_kind, subject_ref, exporter,
@@ -31,7 +32,6 @@ BEGIN
         RAISE EXCEPTION 'weir.enqueue: item % is neither new nor visible', subject_ref
             USING ERRCODE = 'no_data_found', HINT = 'Check the triggers on weir.outbox. If rows came in past them, run weir mend.';
     END IF;
-    unfit := set_config('weir.unfit', before, true);
     RETURN item;
 END
 $function$;

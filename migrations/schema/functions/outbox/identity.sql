@@ -1,4 +1,4 @@
--- The identity of the seven, as the generated column computes it.
+-- The identity of the seven, as weir.stage() computes it.
 CREATE OR REPLACE FUNCTION weir.identity(tenant_key text, subject_kind text, subject_ref text, exporter text, destination_account text, mode text, mapping_version text)
  RETURNS bytea
  LANGUAGE sql

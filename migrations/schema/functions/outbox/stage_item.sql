@@ -1,81 +1,100 @@
--- Does for one row what weir.stage() does, without reading where other producers write. Under SERIALIZABLE such a read
--- locks a page of an index, and unrelated transactions then fail each other. A unique index answers through ON CONFLICT
--- without that lock, and also knows what the snapshot doesn't.
+-- T0 and T0q for each row that weir.stage() can't simply insert. It returns the row for weir.outbox, or NULL to leave it out.
 --
--- With skip, an item that is there with another payload is no error: the new row is taken back, and the result is false.
-CREATE OR REPLACE FUNCTION weir.stage_item(item record, skip boolean)
- RETURNS boolean
+-- The unique index deliveries_identity_idx finds repeats, and makes two transactions with one identity wait for each other.
+-- A repeat with another payload raises an error, unless omit_repeat is true. An exact repeat gets the primary key of the item
+-- that it repeats: so a plain INSERT fails, and ON CONFLICT DO NOTHING skips the row.
+--
+-- The claim stops a repeat that can't be seen here: see weir.repeat_reason().
+CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean)
+ RETURNS weir.outbox
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
  SET jit TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 DECLARE
-    twin   record;
-    probe  tid; -- our own row in weir.removed_items, which proves that there is no other
-    hash   bigint := hashtextextended(encode(item.identity, 'hex'), 0);
-    staged boolean;
-    reason text := item.quarantine_reason;
-    error  text;
+    is_serializable boolean := current_setting('transaction_isolation') = 'serializable';
+    may_be_packed   boolean := weir.used_at(item.payload) < clock_timestamp() - interval '24 hours';
+    -- Under SERIALIZABLE, a search locks a page of the index, and unrelated producers then fail each other. So there it
+    -- waits until an INSERT has shown that the identity may be taken.
+    searches        boolean := NOT is_serializable;
+    collisions      integer := 0;
+    earlier         weir.outbox;
+    packed          record;
+    is_staged       boolean;
 BEGIN
-    PERFORM weir.check_item(item);
-    LOOP
-        INSERT INTO weir.deliveries (id, identity_hash, exporter, state, order_key, source)
-        VALUES (item.id, hash, item.exporter, 'pending', item.order_key,
-                CASE WHEN item.order_key IS NULL THEN item.source ELSE coalesce(item.source, '') END)
-            ON CONFLICT DO NOTHING;
-        staged := FOUND;
-        EXIT WHEN staged;
-        IF EXISTS (SELECT FROM weir.deliveries WHERE id = item.id) THEN
-            PERFORM weir.pass_ids();
-            RAISE EXCEPTION 'weir.outbox: id % is taken, since the sequence stood behind', item.id
-                USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
-        END IF;
-        SELECT o.id, o.payload INTO twin FROM weir.by_identity(item.identity) o LIMIT 1;
-        EXIT WHEN FOUND;
-        hash := hash + 1; -- another identity has this one: see weir.by_identity()
-    END LOOP;
-    IF NOT staged AND NOT skip THEN
-        PERFORM weir.refuse_twin(twin.id, item.subject_ref, twin.payload, item.payload);
+    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription brings the delivery itself
+        RETURN item;
     END IF;
+    LOOP
+        -- An item that is being packed is found by one of the two searches, because they run in this order.
+        IF searches THEN
+            SELECT o.id, o.inserted_at, o.payload
+              INTO earlier.id, earlier.inserted_at, earlier.payload
+              FROM weir.by_identity(item.identity) o
+             ORDER BY o.payload <> item.payload
+             LIMIT 1;
+        END IF;
+        IF may_be_packed AND earlier.payload IS DISTINCT FROM item.payload THEN
+            SELECT id, payload INTO packed FROM weir.packed_twin(item.identity, item.payload)
+             WHERE id <> item.id AND payload IS NOT NULL; -- weir.unpack brings an item back under its id
+            IF FOUND AND (omit_repeat OR packed.payload = item.payload) THEN
+                RETURN NULL;
+            ELSIF FOUND THEN
+                PERFORM weir.refuse_twin(packed.id, item.subject_ref, packed.payload, item.payload);
+            END IF;
+        END IF;
+        IF earlier.id IS NOT NULL THEN
+            IF omit_repeat THEN
+                RETURN NULL;
+            ELSIF earlier.payload <> item.payload THEN
+                PERFORM weir.refuse_twin(earlier.id, item.subject_ref, earlier.payload, item.payload);
+            ELSIF may_be_packed AND earlier.inserted_at < clock_timestamp() - interval '24 hours' THEN
+                RETURN NULL; -- its primary key may be gone at any moment
+            ELSIF (SELECT xmax <> '0' FROM weir.outbox WHERE id = earlier.id LIMIT 1) IS NOT FALSE THEN
+                RETURN NULL; -- retention is removing it
+            END IF;
+            item.id := earlier.id;
+            item.inserted_at := earlier.inserted_at;
+            RETURN item;
+        END IF;
 
-    -- The snapshot may have a twin that has been packed since. Only a read finds that, so it is made only if a pack may have
+        IF weir.is_checked_id(item.id) IS NOT TRUE THEN
+            item.id := weir.check_id(item.id, is_taken => false);
+        END IF;
+        IF searches THEN
+            is_staged := weir.insert_delivery(item, collisions);
+        ELSE
+            BEGIN
+                is_staged := weir.insert_delivery(item, collisions);
+            EXCEPTION WHEN serialization_failure THEN -- a relay may only have changed the state of an item that is visible
+                is_staged := false;
+            END;
+        END IF;
+        EXIT WHEN is_staged;
+        -- The loop finds an item that has just been committed. If there is none, the id or the hash is another item's.
+        IF searches AND NOT EXISTS (SELECT FROM weir.by_identity(item.identity)) THEN
+            IF EXISTS (SELECT FROM weir.deliveries WHERE id = item.id) THEN
+                item.id := weir.check_id(item.id, is_taken => true);
+            ELSE
+                collisions := collisions + 1;
+            END IF;
+        END IF;
+        searches := true;
+    END LOOP;
+
+    -- The snapshot may have an item that has been packed since. Only a search finds that, so it runs only if a pack may have
     -- been written meanwhile: each replaces the row of weir.announce().
-    IF staged AND weir.used_at(item.payload) < clock_timestamp() - interval '24 hours' THEN
-        PERFORM FROM weir.by_identity(item.identity) o
-          WHERE o.id <> item.id
-            AND EXISTS (SELECT FROM weir.packed_ids)
-            AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in IS NOT NULL AND xmax = '0')
-            AND current_setting('transaction_isolation') = 'serializable';
+    IF may_be_packed AND NOT searches THEN
+        PERFORM FROM weir.by_identity(item.identity)
+          WHERE EXISTS (SELECT FROM weir.packed_ids)
+            AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in IS NOT NULL AND xmax = '0');
         IF FOUND THEN
             RAISE EXCEPTION 'weir.outbox: item % has been packed during this transaction', item.subject_ref
                 USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
         END IF;
     END IF;
-
-    INSERT INTO weir.removed_items (identity, exporter)
-    VALUES (item.identity, item.exporter)
-        ON CONFLICT DO NOTHING
-    RETURNING ctid INTO probe;
-    IF NOT staged THEN -- before the probe goes, or weir.note_removed() would remember the identity
-        DELETE FROM weir.outbox WHERE id = item.id AND inserted_at = item.inserted_at;
-    END IF;
-    DELETE FROM weir.removed_items WHERE ctid = probe;
-
-    IF probe IS NULL THEN
-        reason := 'removed';
-    ELSIF item.inserted_at < statement_timestamp() - interval '23 hours' THEN
-        reason := coalesce(reason, 'restored');
-    ELSIF reason IS NULL THEN
-        SELECT 'held', 'held: ' || h.reason
-          INTO reason, error
-          FROM weir.holds h
-         WHERE h.tenant_key = item.tenant_key COLLATE "C" AND h.exporter IN ('', item.exporter COLLATE "C")
-         LIMIT 1;
-    END IF;
-    IF staged AND reason IS NOT NULL THEN
-        PERFORM weir.quarantine_item(item, reason, error);
-    END IF;
-    RETURN staged;
+    RETURN item;
 END
 $function$;

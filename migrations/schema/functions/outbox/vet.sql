@@ -1,10 +1,11 @@
--- Refuses a payload that Stripe could never take. weir.stage() calls it if weir.unfit is set to refuse, as in weir.enqueue().
--- Any other insert leaves such an item to the relay, which quarantines it in the same words.
+-- Refuses a payload that Stripe could never take. weir.enqueue() calls it. Any other insert leaves such an item to the
+-- relay, which quarantines it in the same words.
 --
 -- Other lanes' payloads are free: which ones send to Stripe is told by the relays, and before the first one, the lane stripe does.
 CREATE OR REPLACE FUNCTION weir.vet(lane text, subject_kind text, subject_ref text, payload jsonb)
  RETURNS void
  LANGUAGE plpgsql
+ SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE

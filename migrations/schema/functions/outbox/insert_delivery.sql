@@ -1,0 +1,34 @@
+-- Inserts the delivery of a new row of weir.outbox, and returns false if its id or its hash is taken. collisions counts the
+-- hashes that other identities have taken: see weir.by_identity().
+--
+-- The item is quarantined if its producer says so, or if its tenant is held. So is a restored row, which may have been sent
+-- so long ago that the provider has forgotten its identifier.
+CREATE OR REPLACE FUNCTION weir.insert_delivery(item weir.outbox, collisions integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    reason text := coalesce(item.quarantine_reason,
+                            CASE WHEN item.inserted_at < statement_timestamp() - interval '23 hours' THEN 'restored' END);
+    error  text;
+BEGIN
+    IF reason IS NULL THEN
+        SELECT 'held', left('held: ' || h.reason, 300)
+          INTO reason, error
+          FROM weir.holds h
+         WHERE h.tenant_key = item.tenant_key COLLATE "C" AND h.exporter IN ('', item.exporter COLLATE "C");
+    END IF;
+    INSERT INTO weir.deliveries (id, identity_hash, exporter, state, open, attention, quarantine_reason, last_error, order_key, source)
+    VALUES (item.id, hashtextextended(encode(item.identity, 'hex'), 0) + collisions, item.exporter,
+            CASE WHEN reason IS NULL THEN 'pending' ELSE 'quarantined' END, reason IS NULL, reason IS NOT NULL, reason, error,
+            item.order_key, CASE WHEN item.order_key IS NULL THEN item.source ELSE coalesce(item.source, '') END)
+        ON CONFLICT DO NOTHING;
+    IF NOT FOUND THEN
+        RETURN false;
+    ELSIF reason IS NOT NULL THEN
+        PERFORM weir.attend(item, 'quarantined', reason);
+    END IF;
+    RETURN true;
+END
+$function$;
