@@ -69,10 +69,11 @@ DECLARE
     timeout      constant interval := current_setting('lock_timeout');
     deadline     constant timestamptz := clock_timestamp() + timeout;
     outbox_first constant boolean := random() < 0.5;
+    of_outbox    constant text[] := '{new_items,items,outbox,deliveries,packed_identities,packs}';
+    of_usage     constant text[] := '{new_usage,usage}';
     relation     text;
 BEGIN
-    FOREACH relation IN ARRAY CASE WHEN outbox_first THEN '{new_items,items,outbox,deliveries,packs,new_usage,usage}'
-                                   ELSE '{new_usage,usage,new_items,items,outbox,deliveries,packs}'::text[] END LOOP
+    FOREACH relation IN ARRAY CASE WHEN outbox_first THEN of_outbox || of_usage ELSE of_usage || of_outbox END LOOP
         EXECUTE format('SET LOCAL lock_timeout = %s; LOCK weir.%I',
                        greatest(1, extract(epoch FROM deadline - clock_timestamp()) * 1000)::int, relation);
     END LOOP;
@@ -112,6 +113,7 @@ $$;
 
 ALTER TABLE weir.usage_partitions DROP COLUMN nulls;
 ALTER TABLE weir.packs DROP COLUMN digests;
+ALTER TABLE weir.packed_identities DROP COLUMN version;
 
 -- Each item that waits also has the last_error and the due time by which the previous release recognises its wait.
 ALTER TABLE weir.deliveries DROP COLUMN wait_reason, DROP COLUMN wait_key, DROP COLUMN fast_path;

@@ -54,7 +54,8 @@ func TestPartitionedTable(t *testing.T) {
 	demandPermanent(t, r.result(), "ALTER PUBLICATION")
 	r.exec(`ALTER PUBLICATION weir SET (publish_via_partition_root = true)`)
 	r.start().streaming()
-	r.exec(`INSERT INTO weir.deliveries (id, exporter, state) VALUES (7, 'stripe', 'pending'), (70, 'stripe', 'pending')`)
+	r.exec(`INSERT INTO weir.deliveries (id, exporter, state, open, attention)
+	        VALUES (7, 'stripe', 'pending', true, false), (70, 'stripe', 'pending', true, false)`)
 	r.wants("started", "  insert stripe pending", "  insert stripe pending", "commit")
 	r.stop()
 }

@@ -7,6 +7,11 @@ COMMIT;
 ALTER TABLE weir.packs ADD COLUMN IF NOT EXISTS digests bytea;
 COMMIT;
 
+ALTER TABLE weir.packed_identities ADD COLUMN IF NOT EXISTS version bigint NOT NULL DEFAULT 0;
+COMMIT;
+DROP INDEX CONCURRENTLY IF EXISTS weir.packed_identities_newest_idx;
+CREATE INDEX CONCURRENTLY packed_identities_newest_idx ON weir.packed_identities (node, version DESC);
+
 ALTER TABLE weir.usage_partitions ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL DEFAULT '{}';
 
 -- weir:before-objects

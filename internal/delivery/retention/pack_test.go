@@ -237,3 +237,34 @@ SELECT n, 't', n, 'test', '{}', now() + CASE WHEN n > %[1]d THEN interval '1 day
 		t.Errorf("packed %d items: %v", packed, err)
 	}
 }
+
+// Beside an old snapshot, as during a dump, a new item's claim doesn't read the dead versions that packing leaves.
+func TestLookUpBesideAnOldSnapshot(t *testing.T) {
+	db := pgtest.Migrated(t)
+	const items, atOnce = 12_000, 60 // enough to empty the first level of identities once
+	finishedItems(t, db, items)
+	err := atLevel(t, db, pgx.RepeatableRead, func(snapshot pgx.Tx) error {
+		if _, err := snapshot.Exec(t.Context(), `SELECT 1`); err != nil {
+			return err
+		}
+		for from := 1; from < items; from += atOnce {
+			db.Exec(t, `SELECT weir.plan_packs(ids, array_fill(ids[1], ARRAY[cardinality(ids)])), weir.pack('stripe', ids), weir.sink_identities()
+			              FROM (SELECT ARRAY(SELECT generate_series($1::bigint, $2))) i (ids)`, from, from+atOnce-1)
+		}
+		wantText(t, db, `SELECT concat_ws(' ', (SELECT sum(items) FROM weir.packs), max(node) >= 512) FROM weir.packed_identities`, "12000 t")
+		return atLevel(t, db, pgx.ReadCommitted, func(tx pgx.Tx) error {
+			const pagesSQL = `SELECT pg_stat_get_xact_blocks_fetched('weir.packed_identities'::regclass)`
+			var before, after int
+			err := errors.Join(tx.QueryRow(t.Context(), pagesSQL).Scan(&before),
+				tx.QueryRow(t.Context(), `SELECT count(weir.packed_id(sha256(int4send(n)))) FROM generate_series(1, 100) n`).Scan(nil),
+				tx.QueryRow(t.Context(), pagesSQL).Scan(&after))
+			if pages := (after - before) / 100; pages > 5 {
+				t.Errorf("a look-up reads %d pages of the table", pages)
+			}
+			return err
+		})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

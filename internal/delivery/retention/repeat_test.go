@@ -95,7 +95,7 @@ func TestRepeatOfAPackedItem(t *testing.T) {
 		}
 	}
 	wantText(t, db, `SELECT string_agg(concat_ws(' ', state, quarantine_reason), ', ' ORDER BY id) FROM weir.items`,
-		"accepted, quarantined removed, quarantined removed, quarantined removed")
+		"accepted, pending, pending, pending") // the claim bars those: see TestClaimBarsTheIdentityOfAPackedItem
 }
 
 // A digest only saves time: a pack without digests, as the previous release wrote it, gives the same answers.

@@ -83,7 +83,8 @@ func TestSetBackRowWhoseItemIsGone(t *testing.T) {
 	const items = `SELECT array_agg(subject_ref || ' ' || state ORDER BY id) FROM weir.items`
 	w.exec(setBackOne + `SELECT emit('b', 4)`)
 	w.empty()
-	w.has(items, `{"public.outbox:3 quarantined","public.outbox:4 pending"}`)
+	w.has(items, `{"public.outbox:3 pending","public.outbox:4 pending"}`)
+	w.has(`SELECT string_agg(subject_ref, ' ') FROM weir.outbox JOIN weir.removed_items USING (identity)`, "public.outbox:3") // its claim bars it
 
 	w.forget()
 	w.exec(setBackOne + `SELECT emit('b', 5)`)

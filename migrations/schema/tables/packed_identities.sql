@@ -6,6 +6,10 @@
 CREATE TABLE weir.packed_identities (
     node    integer NOT NULL,                                                -- a 1, and then those bits: see weir.identity_leaf
     entries bytea NOT NULL,                                                  -- each has 10 bytes of identity and 8 of id; the latest first
+    version bigint NOT NULL DEFAULT 0,                                       -- counts the updates
 
     CONSTRAINT packed_identities_pkey PRIMARY KEY (node)
 ) WITH (toast_tuple_target=8160);
+
+-- Beside an old snapshot, as during a dump, no vacuum removes a node's dead versions. This index has the live one first.
+CREATE INDEX packed_identities_newest_idx ON weir.packed_identities (node, version DESC);

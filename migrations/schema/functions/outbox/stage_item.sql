@@ -15,7 +15,8 @@ CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean
 AS $function$
 DECLARE
     is_serializable boolean := current_setting('transaction_isolation') = 'serializable';
-    may_be_packed   boolean := weir.used_at(item.payload) < clock_timestamp() - interval '24 hours';
+    may_be_packed   boolean := weir.used_at(item.payload) < clock_timestamp() - interval '24 hours'
+                               OR item.quarantine_reason IS NOT NULL;
     -- Under SERIALIZABLE, a search locks a page of the index, and unrelated producers then fail each other. So there it
     -- waits until an INSERT has shown that the identity may be taken.
     searches        boolean := NOT is_serializable;

@@ -69,7 +69,7 @@ BEGIN
         SELECT weir.identity_leaf(identity) >> 24, string_agg(substr(identity, 1, 10) || int8send(id), '')
           FROM chosen
          GROUP BY 1
-            ON CONFLICT (node) DO UPDATE SET entries = excluded.entries || known.entries
+            ON CONFLICT (node) DO UPDATE SET entries = excluded.entries || known.entries, version = known.version + 1
     )
     SELECT array_agg(id ORDER BY id), count(*) - count(confirmed_at) INTO packed, waiting FROM chosen;
     IF packed IS NULL THEN

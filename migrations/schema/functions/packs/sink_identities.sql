@@ -20,13 +20,17 @@ BEGIN
     IF full_level IS NULL THEN
         RETURN false;
     END IF;
-    WITH taken AS (
-        DELETE FROM weir.packed_identities
-         WHERE node = ANY (ARRAY(SELECT node FROM weir.packed_identities
-                                  WHERE node >= 1 << full_level AND node < 2 << full_level
-                                  ORDER BY node
-                                  LIMIT 256))
-        RETURNING entries
+    -- The first levels are filled again within minutes, so their nodes stay: an empty version hides all the dead ones.
+    WITH taken AS MATERIALIZED (
+        SELECT node, entries FROM weir.packed_identities
+         WHERE node >= 1 << full_level AND node < 2 << full_level AND length(entries) > 0
+         ORDER BY node
+         LIMIT 256
+    ), emptied AS (
+        UPDATE weir.packed_identities SET entries = '', version = version + 1
+         WHERE full_level <= 12 AND node = ANY (ARRAY(SELECT node FROM taken))
+    ), deleted AS (
+        DELETE FROM weir.packed_identities WHERE full_level > 12 AND node = ANY (ARRAY(SELECT node FROM taken))
     )
     INSERT INTO weir.packed_identities AS known (node, entries)
     SELECT weir.identity_leaf(entry) >> (27 - full_level), string_agg(entry, '' ORDER BY place)
@@ -34,7 +38,7 @@ BEGIN
            LATERAL (SELECT place, substr(entries, place, 18) AS entry FROM generate_series(1, length(entries), 18) place OFFSET 0) e
      GROUP BY 1
      ORDER BY 1
-        ON CONFLICT (node) DO UPDATE SET entries = excluded.entries || known.entries;
+        ON CONFLICT (node) DO UPDATE SET entries = excluded.entries || known.entries, version = known.version + 1;
     RETURN true;
 END
 $function$;
