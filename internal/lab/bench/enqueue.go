@@ -58,11 +58,12 @@ CREATE INDEX ON weir.bench_outbox (created_at) WHERE status = 'pending'`
 // and only copies each row into the second table.
 const bareOutbox = `
 CREATE TABLE weir.bench_items (LIKE weir.outbox INCLUDING ALL);
+ALTER TABLE weir.bench_items ALTER identity SET DEFAULT sha256(uuid_send(gen_random_uuid()));
 CREATE TABLE weir.bench_deliveries (LIKE weir.deliveries INCLUDING ALL) WITH (fillfactor = 40);
 CREATE FUNCTION weir.bench_stage() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO weir.bench_deliveries (id, identity_hash, exporter, state)
-    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending' FROM inserted;
+    INSERT INTO weir.bench_deliveries (id, identity_hash, exporter, state, open, attention)
+    SELECT id, hashtextextended(encode(identity, 'hex'), 0), exporter, 'pending', true, false FROM inserted;
     RETURN NULL;
 END
 $$;

@@ -1,7 +1,7 @@
 -- T0: checks a new row of weir.outbox, computes its identity, and inserts its delivery. With the definer's rights, a producer
 -- needs only INSERT on weir.outbox.
 --
--- Postgres sets up each expression again in every transaction that reaches it. So the usual row passes two conditions and
+-- Postgres sets up each expression again in every transaction that reaches it. So the usual row passes a few conditions and
 -- one INSERT, and all that is rare is in weir.check_item() and weir.stage_item().
 CREATE OR REPLACE FUNCTION weir.stage()
  RETURNS trigger
@@ -45,12 +45,14 @@ BEGIN
         PERFORM weir.check_item(NEW);
         is_plain := NEW.quarantine_reason IS NULL AND NEW.inserted_at >= statement_timestamp();
     END IF;
+    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription brings the delivery itself
+        RETURN NEW;
+    END IF;
 
     -- Only usage that is two days old can repeat a packed item. Comparing texts is cheap, and finds every such time, whatever
     -- its zone and the session's. Unix seconds are compared as numbers.
     IF is_plain AND weir.is_checked_id(NEW.id)
        AND current_setting('transaction_isolation') = 'read committed'
-       AND current_setting('session_replication_role') <> 'replica'
        AND (CASE WHEN jsonb_typeof(NEW.payload -> 'timestamp') = 'number'
                  THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
                  ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')

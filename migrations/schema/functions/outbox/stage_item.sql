@@ -25,9 +25,6 @@ DECLARE
     packed          record;
     is_staged       boolean;
 BEGIN
-    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription brings the delivery itself
-        RETURN item;
-    END IF;
     LOOP
         -- An item that is being packed is found by one of the two searches, because they run in this order.
         IF searches THEN
