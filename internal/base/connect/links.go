@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/weir-relay/weir/internal/base/dial"
 )
 
 // This file closes the connections to a server that is no longer the primary. The package's comment has the rule.
@@ -57,7 +59,7 @@ func (l *link) dial(next pgconn.DialFunc) pgconn.DialFunc {
 		if err != nil {
 			return nil, err
 		}
-		s := &socket{Conn: conn, link: l}
+		s := &socket{Conn: dial.Direct(conn), link: l}
 		l.all.mu.Lock()
 		defer l.all.mu.Unlock()
 		if l.all.sockets == nil {

@@ -45,7 +45,8 @@ func AfterLookup(dialer *net.Dialer) Func {
 		for i, ip := range found {
 			addresses[i] = net.JoinHostPort(ip.String(), port)
 		}
-		return first(ctx, dialer, network, addresses)
+		conn, err := first(ctx, dialer, network, addresses)
+		return Direct(conn), err
 	}
 }
 

@@ -1,8 +1,12 @@
 package transmit
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"time"
+
+	"github.com/weir-relay/weir/internal/base/dial"
 )
 
 // Shared is the number of calls for a transport that all databases of a process use, each with its own concurrency. It keeps
@@ -19,6 +23,12 @@ func NewTransport(calls int, idle time.Duration) *http.Transport {
 	t := &http.Transport{Proxy: http.ProxyFromEnvironment}
 	if standard, ok := http.DefaultTransport.(*http.Transport); ok {
 		t = standard.Clone()
+	}
+	if next := t.DialContext; next != nil {
+		t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := next(ctx, network, address)
+			return dial.Direct(conn), err
+		}
 	}
 	t.Protocols = new(http.Protocols)
 	t.Protocols.SetHTTP1(true)
