@@ -47,12 +47,12 @@ func OfHTTP(rules HTTP, a transmit.Response, slowDown time.Duration) exporter.Ou
 	case o.Kind != exporter.Accepted && len(bytes.TrimSpace(a.Body)) > 0:
 		o.Detail = sanitize.Answer(o.Detail + ": " + string(a.Body))
 	}
-	switch asked := transmit.RetryAfter(a.Header); {
+	switch {
 	case o.Health == exporter.RateLimited:
-		o.Pause = asked
-		o.After = machine.Jitter(cmp.Or(asked, slowDown))
+		o.Pause = transmit.RetryAfter(a.Header)
+		o.After = machine.Jitter(cmp.Or(o.Pause, slowDown))
 	case o.Kind == exporter.Retry:
-		o.After = machine.Jitter(asked)
+		o.After = machine.Jitter(transmit.RetryAfter(a.Header))
 	}
 	return o
 }
