@@ -30,6 +30,7 @@ type lookout struct {
 	wal     walend.Reader
 	history string    // in which finder has read its ids
 	asked   time.Time // the latest answer about the WAL, or the latest failure to get one
+	wasLate time.Time // when the stream was last found to be late
 	polled  time.Time
 	latest  arrivals.Polled
 }
@@ -38,9 +39,13 @@ type lookout struct {
 const (
 	askRarest  = time.Second
 	lateAfter  = 3 * time.Millisecond // a stream that is current has passed any position by then
-	lookOften  = 4 * time.Millisecond
+	lookOften  = 2 * time.Millisecond
 	lookRarely = 50 * time.Millisecond // for each database of the process
 )
+
+// staysLate is how long a stream that was late still counts as late. Beside a large transaction it catches up and falls behind
+// again many times a second, and noticing that takes longer than a look.
+const staysLate = 100 * time.Millisecond
 
 // bulkPatience is how late the stream may be before a sweep finds the items of large transactions in its place.
 const bulkPatience = 100 * time.Millisecond
@@ -106,8 +111,12 @@ func (o *lookout) besideStream(ctx context.Context) time.Time {
 	}
 	known, pause := o.knownAt()
 	next := known.Add(pause)
-	switch lag, _ := o.stream.Lag(); {
-	case lag >= lateAfter:
+	lag, _ := o.stream.Lag()
+	if lag >= lateAfter {
+		o.wasLate = time.Now()
+	}
+	switch {
+	case time.Since(o.wasLate) < staysLate:
 		if id := o.news.highest.Load(); id != 0 {
 			o.finder.Announced(id)
 		}
@@ -154,7 +163,7 @@ func (o *lookout) look(ctx context.Context) time.Time {
 	more, err := o.wake(connect.Patient(ctx, false))
 	now := time.Now()
 	rarely := min(lookRarely*time.Duration(max(1, o.lanes.config.Databases)), askRarest)
-	pause := min(max(now.Sub(o.news.lastItem())/4, lookOften), rarely)
+	pause := min(max(now.Sub(o.news.lastItem())/8, lookOften), rarely)
 	switch {
 	case err != nil:
 		pause = askRarest
