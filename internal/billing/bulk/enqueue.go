@@ -91,7 +91,7 @@ func mismatchText(m outbox.Mismatch) string {
 	return text + ". " + payload.RepeatAdvice(strings.Split(m.Keys, ", "))
 }
 
-// copied tries to enqueue items with COPY, which takes half the time of looking each one up. If any item exists or is
+// copied tries to enqueue items with COPY, which takes a third less time than outbox.Enqueue. If any item exists or is
 // refused, it leaves tx as it was.
 func copied(ctx context.Context, tx pgx.Tx, items []outbox.Item) bool {
 	columns := []string{"tenant_key", "subject_kind", "subject_ref", "exporter", "destination_account", "mode", "mapping_version",

@@ -15,6 +15,7 @@ DECLARE
     -- Package outbox sets weir.twins for each of its rows: it wants any repeat left out, and compares the payloads itself.
     omit_repeat boolean := current_setting('weir.twins', true) <> '';
     is_plain    boolean;
+    may_be_old  boolean;
 BEGIN
     NEW.identity := sha256(convert_to(concat_ws(E'\x1f', NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.exporter,
                                                 NEW.destination_account, NEW.mode, NEW.mapping_version), 'UTF8'));
@@ -51,12 +52,11 @@ BEGIN
 
     -- Only usage that is two days old can repeat a packed item. Comparing texts is cheap, and finds every such time, whatever
     -- its zone and the session's. Unix seconds are compared as numbers.
-    IF is_plain AND weir.is_checked_id(NEW.id)
-       AND current_setting('transaction_isolation') = 'read committed'
-       AND (CASE WHEN jsonb_typeof(NEW.payload -> 'timestamp') = 'number'
-                 THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
-                 ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')
-            END) IS NOT TRUE THEN
+    may_be_old := (CASE WHEN jsonb_typeof(NEW.payload -> 'timestamp') = 'number'
+                        THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
+                        ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')
+                   END) IS TRUE;
+    IF is_plain AND NOT may_be_old AND weir.is_checked_id(NEW.id) AND current_setting('transaction_isolation') = 'read committed' THEN
         INSERT INTO weir.deliveries (id, identity_hash, exporter, state, open, attention, order_key, source)
         SELECT NEW.id, hashtextextended(encode(NEW.identity, 'hex'), 0), NEW.exporter, 'pending', true, false, NEW.order_key,
                CASE WHEN NEW.order_key IS NULL THEN NEW.source ELSE coalesce(NEW.source, '') END
@@ -66,6 +66,6 @@ BEGIN
             RETURN NEW;
         END IF;
     END IF;
-    RETURN weir.stage_item(NEW, omit_repeat);
+    RETURN weir.stage_item(NEW, omit_repeat, may_be_old);
 END
 $function$;

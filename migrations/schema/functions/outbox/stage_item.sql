@@ -5,7 +5,7 @@
 -- that it repeats: so a plain INSERT fails, and ON CONFLICT DO NOTHING skips the row.
 --
 -- The claim stops a repeat that can't be seen here: see weir.repeat_reason().
-CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean)
+CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean, may_be_old boolean)
  RETURNS weir.outbox
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'
@@ -15,7 +15,7 @@ CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean
 AS $function$
 DECLARE
     is_serializable boolean := current_setting('transaction_isolation') = 'serializable';
-    may_be_packed   boolean := weir.used_at(item.payload) < clock_timestamp() - interval '24 hours'
+    may_be_packed   boolean := may_be_old AND weir.used_at(item.payload) < clock_timestamp() - interval '24 hours'
                                OR item.quarantine_reason IS NOT NULL;
     -- Under SERIALIZABLE, a search locks a page of the index, and unrelated producers then fail each other. So there it
     -- waits until an INSERT has shown that the identity may be taken.
