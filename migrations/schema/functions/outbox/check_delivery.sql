@@ -52,7 +52,9 @@ BEGIN
 
     NEW.open := NEW.state IN ('pending', 'leased');
     NEW.attention := NEW.state IN ('uncertain', 'rejected', 'quarantined') AND NEW.abandoned_at IS NULL;
-    IF (OLD.attention OR NEW.attention) AND current_setting('session_replication_role') <> 'replica' THEN
+    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription copies the other tables itself
+        RETURN NEW;
+    ELSIF OLD.attention OR NEW.attention THEN
         PERFORM weir.move_attention(NEW);
     ELSIF OLD.lease_owner IS NOT NULL AND NEW.lease_token <> OLD.lease_token THEN
         PERFORM weir.note_takeover(OLD);
