@@ -29,8 +29,10 @@ BEGIN
             SELECT exporter, mode, mapping_version, tenant_key, subject_kind, subject_ref,
                    destination_account, payload, order_key, traceparent, due_at, row_created_at
               FROM weir_wanted
-             WHERE CASE WHEN payload ? 'value' AND EXISTS (SELECT FROM weir.packed_entry(weir.identity(
-                                 tenant_key, subject_kind, subject_ref, exporter, destination_account, mode, mapping_version)))
+             WHERE CASE WHEN EXISTS (SELECT FROM weir.packed_identities) AND payload ? 'value' AND EXISTS (
+                             SELECT FROM (SELECT weir.identity(tenant_key, subject_kind, subject_ref, exporter, destination_account,
+                                                               mode, mapping_version) OFFSET 0) i (identity),
+                                         weir.packed_entry(i.identity))
                         THEN NOT weir.repeats_packed(weir_wanted) ELSE true END%s
                 ON CONFLICT DO NOTHING$sql$, only_new);
 END
