@@ -10,13 +10,15 @@ CREATE OR REPLACE FUNCTION weir.stage()
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    texts text := concat(NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.destination_account, NEW.mapping_version,
-                         NEW.order_key, NEW.source, NEW.traceparent);
     -- Package outbox sets weir.twins for each of its rows: it wants any repeat left out, and compares the payloads itself.
     omit_repeat boolean := current_setting('weir.twins', true) <> '';
+    texts       text;
     is_plain    boolean;
     may_be_old  boolean;
 BEGIN
+    IF TG_RELID <> 'weir.outbox'::regclass THEN
+        RAISE EXCEPTION 'weir.stage() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
+    END IF;
     NEW.identity := sha256(convert_to(concat_ws(E'\x1f', NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.exporter,
                                                 NEW.destination_account, NEW.mode, NEW.mapping_version), 'UTF8'));
     IF omit_repeat THEN
@@ -24,8 +26,9 @@ BEGIN
     END IF;
 
     -- A plain row surely meets the rules of weir.check_item().
-    is_plain := TG_RELID = 'weir.outbox'::regclass
-        AND texts COLLATE "C" !~ '[^!-~]' AND octet_length(texts) <= 255
+    texts := concat(NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.destination_account, NEW.mapping_version,
+                    NEW.order_key, NEW.source, NEW.traceparent);
+    is_plain := texts COLLATE "C" !~ '[^!-~]' AND octet_length(texts) <= 255
         AND NEW.exporter COLLATE "C" ~ '^[a-z][a-z0-9_]*$'
         AND octet_length(NEW.exporter || NEW.subject_kind || NEW.mapping_version) <= 63
         AND ('' = ANY (ARRAY[NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.mapping_version, NEW.order_key, NEW.source])) IS NOT TRUE
@@ -38,9 +41,7 @@ BEGIN
         is_plain := is_plain AND has_any_column_privilege(weir.caller(), 'weir.windows', 'UPDATE');
     END IF;
     IF is_plain IS NOT TRUE THEN
-        IF TG_RELID <> 'weir.outbox'::regclass THEN
-            RAISE EXCEPTION 'weir.stage() belongs to weir.outbox alone' USING ERRCODE = 'insufficient_privilege';
-        ELSIF num_nulls(NEW.id, NEW.exporter, NEW.payload, NEW.inserted_at) > 0 THEN
+        IF num_nulls(NEW.id, NEW.exporter, NEW.payload, NEW.inserted_at) > 0 THEN
             RETURN NEW; -- Postgres refuses it
         END IF;
         PERFORM weir.check_item(NEW);
