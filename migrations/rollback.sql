@@ -96,6 +96,14 @@ CREATE TRIGGER write_flags BEFORE INSERT OR UPDATE ON weir.deliveries FOR EACH R
 ALTER TABLE weir.outbox ENABLE ALWAYS TRIGGER write_identity;
 ALTER TABLE weir.deliveries ENABLE ALWAYS TRIGGER write_flags;
 
+DO $$
+BEGIN
+    EXECUTE concat((SELECT string_agg(format('REVOKE EXECUTE ON FUNCTION weir.vet FROM %s', grantee::regrole), ';')
+                      FROM pg_proc, aclexplode(proacl)
+                     WHERE oid = 'weir.vet'::regproc AND grantee NOT IN (0, proowner)));
+END
+$$;
+
 ALTER VIEW weir.new_usage ALTER COLUMN value DROP DEFAULT;
 ALTER TABLE weir.usage ALTER COLUMN value SET NOT NULL;
 ALTER TABLE weir.usage DROP CONSTRAINT usage_has_value;

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/lab/aged"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -196,5 +197,40 @@ func TestHalvesStayTogether(t *testing.T) {
 		if pg := refusal(t, db, statement); (pg != nil) != refused || refused && (pg.Code != "23001" || pg.Hint == "") {
 			t.Errorf("refused %v: got %v:\n%s", refused, pg, statement)
 		}
+	}
+}
+
+// A pooled connection has checked the sequence long ago. Since then, items were packed, and the sequence was set back among them.
+func TestSequenceBehindPackedItems(t *testing.T) {
+	db := pgtest.Migrated(t)
+	pooled := session(t, db, "READ COMMITTED")
+	_, err := pooled.Exec(t.Context(), usage("first", "1")+"; COMMIT")
+	succeeds(t, err)
+	db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
+		SELECT 't', n, 'test', jsonb_build_object('value', 1, 'timestamp', now() - interval '5 days') FROM generate_series(1, 100) n`)
+	aged.Finish(t, db.Pool())
+	if n := aged.Pack(t, db.Pool()); n != 100 {
+		t.Fatalf("packed %d items, want 100", n)
+	}
+	db.Exec(t, `SELECT setval('weir.outbox_id_seq', 50)`)
+	_, err = pooled.Exec(t.Context(), usage("new", "1"))
+	succeeds(t, err)
+	if id := one[int](t, db, `SELECT id FROM weir.items WHERE subject_ref = 'new'`); id <= 101 {
+		t.Errorf("the new item has the id %d", id)
+	}
+}
+
+// A restore of the data alone runs the triggers, and brings the deliveries before their items.
+func TestRestoreOfTheDataAlone(t *testing.T) {
+	db, restored := pgtest.Migrated(t), pgtest.Migrated(t)
+	db.Exec(t, usage("sent", "1")+";"+acceptAll+";"+usage("open", "2")+";"+outbox("quarantine_reason = 'unclear'"))
+	dump, err := client(t, db, "", "pg_dump", "--data-only", "--table=weir.outbox", "--table=weir.deliveries", "--table=weir.attention")
+	succeeds(t, err)
+	_, err = client(t, restored, dump, "psql", "--set=ON_ERROR_STOP=1")
+	succeeds(t, err)
+	restored.Exec(t, usage("sent", "1"))
+	const items = `SELECT string_agg(i::text, ' ' ORDER BY id) FROM weir.items i`
+	if got, want := one[string](t, restored, items), one[string](t, db, items); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

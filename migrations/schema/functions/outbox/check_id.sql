@@ -2,7 +2,7 @@
 -- items. Then this function advances the sequence and draws another id. It advances by a million, since rows may still be on
 -- their way from the former database.
 --
--- It runs for a session's first row, whenever weir.is_checked_id() is false, and for an id that is taken.
+-- It runs for a session's first row, for an id that doesn't closely follow the last checked one, and for an id that is taken.
 CREATE OR REPLACE FUNCTION weir.check_id(given bigint, is_taken boolean)
  RETURNS bigint
  LANGUAGE plpgsql
@@ -11,6 +11,7 @@ CREATE OR REPLACE FUNCTION weir.check_id(given bigint, is_taken boolean)
  SET jit TO 'off'
 AS $function$
 DECLARE
+    mark     bigint := weir.id_mark(0); -- from before the reads below
     is_drawn boolean; -- false if the statement has named the id, as a restore does
     highest  bigint;
     dated    timestamptz;
@@ -51,7 +52,7 @@ BEGIN
         IF is_taken OR highest >= given THEN
             given := nextval('weir.outbox_id_seq');
         END IF;
-        PERFORM set_config('weir.checked_id', given::text, false);
+        PERFORM set_config('weir.checked_id', (given # mark)::text, false);
     END IF;
     RETURN given;
 END

@@ -49,6 +49,8 @@ BEGIN
     END IF;
     IF current_setting('session_replication_role') = 'replica' THEN -- a subscription brings the delivery itself
         RETURN NEW;
+    ELSIF (weir.id_mark(NEW.id) - nullif(current_setting('weir.checked_id', true), '')::bigint <@ '[1,10000]'::int8range) IS NOT TRUE THEN
+        NEW.id := weir.check_id(NEW.id, is_taken => false);
     END IF;
 
     -- Only usage that is two days old can repeat a packed item. Comparing texts is cheap, and finds every such time, whatever
@@ -57,7 +59,7 @@ BEGIN
                         THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
                         ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')
                    END) IS TRUE;
-    IF is_plain AND NOT may_be_old AND weir.is_checked_id(NEW.id) AND current_setting('transaction_isolation') = 'read committed' THEN
+    IF is_plain AND NOT may_be_old AND current_setting('transaction_isolation') = 'read committed' THEN
         INSERT INTO weir.deliveries (id, identity_hash, exporter, state, open, attention, order_key, source)
         SELECT NEW.id, hashtextextended(encode(NEW.identity, 'hex'), 0), NEW.exporter, 'pending', true, false, NEW.order_key,
                CASE WHEN NEW.order_key IS NULL THEN NEW.source ELSE coalesce(NEW.source, '') END

@@ -24,6 +24,7 @@ DECLARE
     earlier         weir.outbox;
     packed          record;
     is_staged       boolean;
+    taken_hash      bigint;
 BEGIN
     LOOP
         -- An item that is being packed is found by one of the two searches, because they run in this order.
@@ -58,9 +59,6 @@ BEGIN
             RETURN item;
         END IF;
 
-        IF weir.is_checked_id(item.id) IS NOT TRUE THEN
-            item.id := weir.check_id(item.id, is_taken => false);
-        END IF;
         IF searches THEN
             is_staged := weir.insert_delivery(item, collisions);
         ELSE
@@ -73,10 +71,13 @@ BEGIN
         EXIT WHEN is_staged;
         -- The loop finds an item that has just been committed. If there is none, the id or the hash is another item's.
         IF searches AND NOT EXISTS (SELECT FROM weir.by_identity(item.identity)) THEN
-            IF EXISTS (SELECT FROM weir.deliveries WHERE id = item.id) THEN
-                item.id := weir.check_id(item.id, is_taken => true);
-            ELSE
+            SELECT identity_hash INTO taken_hash FROM weir.deliveries WHERE id = item.id;
+            IF NOT FOUND THEN
                 collisions := collisions + 1;
+            ELSIF taken_hash::numeric - hashtextextended(encode(item.identity, 'hex'), 0) BETWEEN 0 AND 3 THEN
+                RETURN item; -- a restore of the data alone has brought the item's own delivery first
+            ELSE
+                item.id := weir.check_id(item.id, is_taken => true);
             END IF;
         END IF;
         searches := true;
