@@ -151,8 +151,10 @@ func usurped(claim, v *version, calls []call) string {
 			return ""
 		}
 	}
-	// The stream had no time left, or no session. No request with the item has left, so it can't have cost an attempt.
-	withheld := strings.HasPrefix(cause, "paced") || strings.Contains(cause, ": no session of the stream")
+	// The stream had no time left or no session, or the item waits for an earlier level. No request with the item has left,
+	// so it can't have cost an attempt.
+	withheld := strings.HasPrefix(cause, "paced") || strings.Contains(cause, ": no session of the stream") ||
+		strings.HasPrefix(cause, "earlier_level") || strings.HasPrefix(cause, "order_unread")
 	if withheld && v.state == machine.Pending && v.attempts < claim.attempts {
 		return ""
 	}
