@@ -30,7 +30,7 @@ type lookout struct {
 	wal     walend.Reader
 	history string    // in which finder has read its ids
 	asked   time.Time // the latest answer about the WAL, or the latest failure to get one
-	wasLate time.Time // when the stream was last found to be late
+	wasLate time.Time // when the stream was last found to be far behind
 	polled  time.Time
 	latest  arrivals.Polled
 }
@@ -43,8 +43,8 @@ const (
 	lookRarely = 50 * time.Millisecond // for each database of the process
 )
 
-// staysLate is how long a stream that was late still counts as late. Beside a large transaction it catches up and falls behind
-// again many times a second, and noticing that takes longer than a look.
+// staysLate is how long a stream that was far behind still counts as late. Beside a large transaction it catches up and falls
+// behind again many times a second, and noticing that takes longer than a look.
 const staysLate = 100 * time.Millisecond
 
 // bulkPatience is how late the stream may be before a sweep finds the items of large transactions in its place.
@@ -112,11 +112,11 @@ func (o *lookout) besideStream(ctx context.Context) time.Time {
 	known, pause := o.knownAt()
 	next := known.Add(pause)
 	lag, _ := o.stream.Lag()
-	if lag >= lateAfter {
+	if lag >= askSoonest {
 		o.wasLate = time.Now()
 	}
 	switch {
-	case time.Since(o.wasLate) < staysLate:
+	case lag >= lateAfter || time.Since(o.wasLate) < staysLate:
 		if id := o.news.highest.Load(); id != 0 {
 			o.finder.Announced(id)
 		}
