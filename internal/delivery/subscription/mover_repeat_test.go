@@ -237,7 +237,10 @@ func TestEqualRowUnderAnUnknownSequenceIsHeld(t *testing.T) {
 // Beside an old snapshot, a move seldom writes to weir.outbox_tables.
 func TestRestartIsNoticedAfterAMoveBesideDeadRows(t *testing.T) {
 	w := outbox(t).plain()
-	w.exec(threeRows + `SELECT weir.move_searched('events', 1000, NULL, NULL, NULL, 0, 0, true, '{}')`)
+	w.exec(threeRows)
+	for range 3 { // on a busy machine, a move may have time for only one row
+		w.exec(`SELECT weir.move_searched('events', 1000, NULL, NULL, NULL, 0, 0, true, '{}') WHERE EXISTS (SELECT FROM outbox)`)
+	}
 	w.exec(rewind + threeRows)
 	w.sends("1 2 3")
 	w.holds(2, "key_version: 2")

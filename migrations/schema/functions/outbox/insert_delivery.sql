@@ -13,7 +13,9 @@ DECLARE
                             CASE WHEN item.inserted_at < statement_timestamp() - interval '23 hours' THEN 'restored' END);
     error  text;
 BEGIN
-    IF reason IS NULL THEN
+    IF item.quarantine_reason IS NOT NULL THEN -- whoever requeues it should know of a removed item first
+        reason := coalesce((SELECT 'removed' FROM weir.removed_items WHERE identity = item.identity), reason);
+    ELSIF reason IS NULL THEN
         SELECT 'held', left('held: ' || h.reason, 300)
           INTO reason, error
           FROM weir.holds h
