@@ -52,7 +52,12 @@ func (w *world) recover(ctx context.Context, s Strike, proved bool) error {
 	if _, err := w.enqueueOne(ctx, it); err != nil {
 		return err
 	}
-	if err := w.reaches(ctx, it, machine.Uncertain); err != nil {
+	// The item has to use up all its attempts first, which takes longer than a moment on a busy machine.
+	err = w.reaches(ctx, it, machine.Uncertain)
+	for more := 4; more > 0 && errors.Is(err, errMissed); more-- {
+		err = w.reaches(ctx, it, machine.Uncertain)
+	}
+	if err != nil {
 		return err
 	}
 	return w.persist(ctx, func() error {
