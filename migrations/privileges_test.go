@@ -295,3 +295,18 @@ func TestProducersKeepTheirGrants(t *testing.T) {
 		t.Errorf("want what was there before to stand, got %v", pg)
 	}
 }
+
+// The release's grants don't name weir.vet, and a rollback revokes it while calls of weir.enqueue wait for the table.
+func TestEnqueueNeedsNoGrantOfVet(t *testing.T) {
+	db := pgtest.Migrated(t)
+	producer := role(t, db, `GRANT USAGE ON SCHEMA weir TO %s`, `GRANT INSERT, SELECT ON weir.outbox TO %s`,
+		`GRANT EXECUTE ON FUNCTION weir.enqueue, weir.identity, weir.existing_item TO %s`)
+	const valid = `SELECT weir.enqueue('t', 'a', 'test', '1', '{"customer": "cus_1", "meter": "m", "value": 1, "timestamp": 1800000000}')`
+	if pg := as(t, db, producer, valid); pg != nil {
+		t.Errorf("without the grant: %v", pg)
+	}
+	db.Exec(t, `GRANT EXECUTE ON FUNCTION weir.vet TO `+producer)
+	if pg := as(t, db, producer, `SELECT weir.enqueue('t', 'a', 'test', '1', '{}')`); pg == nil || pg.Code != "23514" {
+		t.Errorf("with the grant, want a malformed payload refused, got %v", pg)
+	}
+}

@@ -11,7 +11,7 @@ import (
 // While a whole table is locked, no window is held and no tenant set aside. So the first cut after it emits all.
 func TestLockedTableIsNobodysFault(t *testing.T) {
 	pgtest.LongCore(t)
-	for _, lock := range []string{"weir.outbox IN SHARE MODE", "weir.deliveries IN SHARE MODE", "weir.removed_items"} {
+	for _, lock := range []string{"weir.outbox IN SHARE MODE", "weir.deliveries IN SHARE MODE", "weir.holds"} {
 		t.Run(lock, func(t *testing.T) {
 			db := pgtest.Migrated(t)
 			db.Exec(t, api)

@@ -19,7 +19,8 @@ BEGIN
                 mapping_version, payload, order_key, source, traceparent, quarantine_reason)
         ON CONFLICT DO NOTHING
         RETURNING id INTO item;
-        IF FOUND AND quarantine_reason IS NULL THEN
+        -- A role that may not run weir.vet() leaves a malformed payload to the relay, as a plain INSERT does.
+        IF FOUND AND quarantine_reason IS NULL AND has_function_privilege('weir.vet'::regproc, 'EXECUTE') THEN
             vetted := weir.vet(exporter, subject_kind, subject_ref, payload);
         END IF;
         EXIT WHEN FOUND;
