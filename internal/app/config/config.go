@@ -143,31 +143,6 @@ type Usage struct {
 	Unbilled     Unbilled      `yaml:"unbilled"`
 }
 
-// Unbilled says what the standing policy does with usage that no invoice bills, for each cause.
-type Unbilled struct {
-	// What relays do with the usage of a price that was changed or removed without proration: waive it, carry it if it
-	// costs no more, or ask you. "waive up to 500" waives it if it would have cost at most 500 cents, or whatever the
-	// currency's smallest unit is. "carry or waive up to 500" first tries to carry it. Above the amount, and if this is
-	// unset, they ask, except about a late remainder within write_off_up_to.
-	Unprorated string `yaml:"unprorated"`
-	// The same for the usage of a subscription that was cancelled without a last invoice.
-	Uninvoiced string `yaml:"uninvoiced"`
-	// What relays do with usage that a new price in classic mode has dropped, if they can't carry it: waive any amount,
-	// "waive up to 500" cents, or ask you. Unset, they ask, except about a late remainder within write_off_up_to.
-	Dropped string `yaml:"dropped"`
-	// The same for usage that came too late for its invoice, unless weir has held it.
-	Late string `yaml:"late"`
-	// What relays do with the usage of a void invoice: waive any amount, "waive up to 500" cents, or ask you. Unset, they ask.
-	Void string `yaml:"void"`
-	// The same for the usage of an invoice that stays a draft for over four days, without an amount.
-	Draft string `yaml:"draft"`
-	// Whose usage is free, although no invoice bills it: no_subscription for all customers without a subscription, the id
-	// of a Stripe product or price for all on that plan, or no_price for every plan without the meter's price. End an
-	// entry with a slash and an event name to cover only that meter. weir names all other such usage. A tenant's
-	// paying = true overrules this.
-	Free []string `yaml:"free"`
-}
-
 // Followed returns the settings that weir migrate up applies.
 func (u Usage) Followed() follow.Settings {
 	return follow.Settings{Tables: u.Tables, Customers: u.CustomersQuery, Meters: u.Meters}

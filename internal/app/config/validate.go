@@ -12,7 +12,6 @@ import (
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/billing/count"
-	"github.com/weir-relay/weir/internal/billing/settle"
 	"github.com/weir-relay/weir/internal/delivery/sums/freeusage"
 )
 
@@ -118,16 +117,7 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 		"is set besides usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
-	unbilled := c.Usage.Unbilled
-	choices := map[string]string{
-		"unprorated": unbilled.Unprorated, "uninvoiced": unbilled.Uninvoiced, "dropped": unbilled.Dropped,
-		"late": unbilled.Late, "void": unbilled.Void, "draft": unbilled.Draft,
-	}
-	for name, choice := range sorted.Map(choices) {
-		cause := settle.Cause(name)
-		wrong.Check(settle.Choice(choice).Suits(cause), setting.Path("usage.unbilled."+name), "%s: need %s",
-			choice, setting.Text(settle.ChoicesFor(cause)))
-	}
+	c.Usage.Unbilled.validateChoices(wrong)
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		at := setting.Path("usage.meters." + name)
 		_, ok := c.Lanes[m.Lane]

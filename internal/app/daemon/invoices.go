@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
 	"github.com/weir-relay/weir/internal/billing/periods"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
+	"github.com/weir-relay/weir/internal/billing/settle"
 	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
@@ -58,12 +59,12 @@ func (w *work) invoiceKeepers(reconcilers map[string]*reconcile.Reconciler) *inv
 			Interval:     invoiceRounds * c.Reconcile.Interval,
 			CarryForward: lanes.CarriedForward(c, l.name),
 			WriteOffUpTo: lanes.WriteOffLimits(c, l.name),
-			Unprorated:   c.Usage.Unbilled.Unprorated,
-			Uninvoiced:   c.Usage.Unbilled.Uninvoiced,
-			Dropped:      c.Usage.Unbilled.Dropped,
-			Late:         c.Usage.Unbilled.Late,
-			Void:         c.Usage.Unbilled.Void,
-			Draft:        c.Usage.Unbilled.Draft,
+			Unprorated:   c.Usage.Unbilled.For(settle.Unprorated),
+			Uninvoiced:   c.Usage.Unbilled.For(settle.Uninvoiced),
+			Dropped:      c.Usage.Unbilled.For(settle.Dropped),
+			Late:         c.Usage.Unbilled.For(settle.Late),
+			Void:         c.Usage.Unbilled.For(settle.Voided),
+			Draft:        c.Usage.Unbilled.For(settle.Drafted),
 			Deletions: func(ctx context.Context) (map[string]time.Time, error) {
 				return periods.Deleted(ctx, w.Pool, l.name)
 			},
