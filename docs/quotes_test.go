@@ -6,19 +6,21 @@ import (
 	"testing"
 )
 
-// The lines of Go in "weir in Go" are those of an example that runs.
-func TestGoPageQuotesItsExample(t *testing.T) {
-	var texts []string
-	for _, name := range []string{"relay/go.md", "../outbox/example_test.go"} {
+// The lines of Go in the README and in "weir in Go" are those of an example that runs.
+func TestPagesQuoteTheGoExample(t *testing.T) {
+	withoutTabs := func(name string) string {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		texts = append(texts, strings.ReplaceAll(string(text), "\t", ""))
+		return strings.ReplaceAll(string(text), "\t", "")
 	}
-	_, code, found := strings.Cut(texts[0], "```go\n")
-	code, _, _ = strings.Cut(code, "```")
-	if !found || !strings.Contains(texts[1], code) {
-		t.Errorf("ExampleEnqueue lacks these lines:\n%s", code)
+	example := withoutTabs("../outbox/example_test.go")
+	for _, page := range []string{"../README.md", "relay/go.md"} {
+		_, code, found := strings.Cut(withoutTabs(page), "```go\n")
+		code, _, _ = strings.Cut(code, "```")
+		if !found || !strings.Contains(example, code) {
+			t.Errorf("ExampleEnqueue lacks these lines of %s:\n%s", page, code)
+		}
 	}
 }

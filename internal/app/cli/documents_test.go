@@ -128,16 +128,17 @@ func dated(sql string) string {
 
 const usageWaysIn = "/docs/guide/2-ways-in.md"
 
-// The README's meter, inserts and gauges are those of the quick starts, which TestGuide and TestRelayQuickStart run.
-func TestREADMEQuotesTheQuickStart(t *testing.T) {
-	page := textOf(repository+outboxQuickStart) + textOf(repository+quickStart)
+// The README's statements and gauges are those of the guide, which TestRelayQuickStart and TestWaysInRecordUsage run.
+// Package docs checks its Go, and TestDocumentedConfiguration its settings.
+func TestREADMEQuotesTheGuide(t *testing.T) {
+	page := textOf(repository+outboxQuickStart) + textOf(repository+usageWaysIn)
 	for _, b := range blocks(t, repository+"/README.md", "") {
-		if b.language == "sh" || strings.HasPrefix(b.text, "POST ") { // only the sandbox sees the request
+		if b.language != "sql" && b.language != "text" || strings.HasPrefix(b.text, "POST ") { // only the sandbox sees the request
 			continue
 		}
 		for line := range strings.Lines(b.text) {
-			if !strings.HasPrefix(line, "-- ") && !strings.Contains(page, line) {
-				t.Errorf("the quick starts lack %q", line)
+			if !strings.Contains(page, line) {
+				t.Errorf("the guide lacks %q", line)
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func TestRemainderAboveTheLimitNamesTheSetting(t *testing.T) {
 
 // Every example is for tokens.
 func TestExamplesCoverTheLastMinutes(t *testing.T) {
-	for file := range strings.FieldsSeq("README.md docs/guide/1b-quick-start-usage.md docs/guide/4-going-live.md docs/operate/further-uses.md docs/billing/invoices.md") {
+	for file := range strings.FieldsSeq("docs/guide/4-going-live.md docs/operate/further-uses.md docs/billing/invoices.md") {
 		limits := regexp.MustCompile(`write_off_up_to: (\d+)`).FindAllStringSubmatch(textOf(repository+"/"+file), -1)
 		if len(limits) == 0 {
 			t.Errorf("%s has no example", file)

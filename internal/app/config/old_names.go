@@ -33,7 +33,7 @@ func (o *overlay) refuseOldName(from Origin, setting string) bool {
 		switch {
 		case key == "":
 			problem = "no longer exists, since relays pack old items without a setting: remove it, and any weekly REINDEX. " +
-				"With a short every, plan the disk anew by docs/guide/2-ways-in.md, and raise reconcile.requests_per_hour " +
+				"With a short every, plan the disk anew by docs/operate/sizing.md, and raise reconcile.requests_per_hour " +
 				"if you want a daily comparison"
 		case from.Kind == "env":
 			old := path.Ext(setting)[1:]

@@ -74,7 +74,7 @@ func (in Inspector) checkGrowth(ctx context.Context, cases *problem.Found) error
 		if lane.Messages {
 			fix = "set " + at + ".remove to accepted, and its keep to a time such as 3d"
 		}
-		cases.Add(TooLarge, fix+". Any keep that you set ends this warning: see docs/guide/2-ways-in.md#sizing",
+		cases.Add(TooLarge, fix+". Any keep that you set ends this warning: see docs/operate/sizing.md",
 			"lane %s got about %s in the last %s. With as many each day, its default keep of %s takes about %s", flow.Lane,
 			units.Plural(flow.Items, "item"), units.Age(flow.Within), units.Age(lane.Keep),
 			units.Bytes(int64(bytes))).Lane = flow.Lane
