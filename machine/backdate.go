@@ -16,8 +16,9 @@ UPDATE weir.deliveries d
    AND d.state = 'pending'
    AND d.cleared_at IS NULL`
 
-// Backdate records since when another copy of the database may have made the same items as tx has just made of older
-// rows: a window that was held, or the replacement of an item. Such an item is as old as what it is made of.
+// Backdate makes new items as old as the rows that tx made them from, such as a held window of usage or a replaced
+// item. Another copy of the database may have made and sent the same items at any time since those rows existed. since
+// has that time for each id. See Age for what an item's age decides.
 func Backdate(ctx context.Context, tx DB, ids []int64, since []time.Time) error {
 	if len(ids) == 0 {
 		return nil

@@ -12,33 +12,35 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 )
 
-// bookmark says where a lane's open items begin. While an old snapshot exists, the indexes of open items keep an entry
-// for each item that was settled since, and a search from their start would visit all those rows.
+// bookmark records where a lane's open items begin, so that searches can skip the settled items before them. While a
+// long transaction holds an old snapshot, vacuum can't remove the entries of settled items from the partial indexes of
+// open items. A search from the start of such an index would visit all those rows.
 //
-// Invariant: while weir.item_epoch() = epoch, each open item has an id >= floor, or is a head, or is behind a head in
-// that head's line.
+// Invariant: while weir.item_epoch() = epoch, each open item has an id >= floor, or is in heads, or waits behind one of
+// heads in the same line.
 //
-// Settles keep that true, whoever writes them. Two things could break it:
+// Settling an item never breaks the invariant, whichever relay does it. Two things could, and each has a guard:
 //
-//	a late commit    the floor passes an id only after all transactions that may have drawn it have ended: see drawnIDs
-//	an older item    a requeue, a recovery, weir mend, restored rows, a crash and a failover each change the epoch
-//	opens (again)    before their effect is visible
+//   - An item with a low id commits late. So floor moves past an id only after every transaction that may have taken
+//     that id from the sequence has ended: see drawnIDs.
+//   - An older item becomes open, or open again: by a requeue, a recovery, weir mend, a restore of rows, a crash or a
+//     failover. Each of these changes the epoch before its effect is visible.
 //
-// EACH STATEMENT COMPARES THE EPOCH ITSELF, and searches from the start if it differs. So an outdated bookmark only costs
-// time. A bookmark never changes; MoveBookmark replaces it.
+// EACH STATEMENT COMPARES THE EPOCH ITSELF, and searches from the start if the epoch has changed. So an outdated
+// bookmark only costs time. A bookmark is immutable; MoveBookmark replaces it.
 type bookmark struct {
 	order Order
 	epoch string
 	floor int64
-	heads []openItem // their ids ascend, and are below floor
+	heads []openItem // the open items below floor that wait for no other item, in id order
 }
 
-// These limit a bookmark.
+// The limits of a bookmark.
 const (
-	leastFloor   = 200  // so few items are quickly read without one
-	mostHeads    = 1000 // the floor stops at the next
-	bookmarkPage = 2000 // open items above the floor that one statement reads
-	idsPerHead   = 50   // a scan passes so many settled items for the cost of looking up one head
+	leastFloor   = 200  // a lower floor would save too little to be worth a bookmark
+	mostHeads    = 1000 // the floor stops at the first head that doesn't fit
+	bookmarkPage = 2000 // how many open items above the floor one statement reads
+	idsPerHead   = 50   // looking up one head costs as much as scanning this many settled items
 )
 
 // openItem is a row of the statement open_from_bookmark.
@@ -50,12 +52,12 @@ type openItem struct {
 	lineHash int64
 }
 
-// bookmarkKeeper has a lane's bookmark.
+// bookmarkKeeper holds a lane's current bookmark.
 type bookmarkKeeper struct {
 	current atomic.Pointer[bookmark] // nil if there is none
 
 	moving  sync.Mutex
-	awaited drawnIDs // the floor may pass them when their writers have ended
+	awaited drawnIDs // the floor may move past these ids once their writers have ended
 }
 
 func (s *Store) keeper(exporter string) *bookmarkKeeper {
@@ -66,7 +68,7 @@ func (s *Store) keeper(exporter string) *bookmarkKeeper {
 	return keeper.(*bookmarkKeeper)
 }
 
-// bookmarkOf returns the claimer's bookmark, or nil.
+// bookmarkOf returns the bookmark of the claimer's lane, or nil if there is none for the claimer's Order.
 func (s *Store) bookmarkOf(c Claimer) *bookmark {
 	if b := s.keeper(c.Exporter).current.Load(); b != nil && b.order == c.Order {
 		return b
@@ -74,7 +76,7 @@ func (s *Store) bookmarkOf(c Claimer) *bookmark {
 	return nil
 }
 
-// laneStatement is statement for a part that may begin at the claimer's bookmark.
+// laneStatement is like statement, but starts the search at the lane's bookmark if there is one.
 func (s *Store) laneStatement(c Claimer, part string, v variant, parameters []parameter) (sql string, args []any) {
 	if c.HeadsEnd != 0 && c.Order.hasLines() {
 		v.rest = true
@@ -100,19 +102,21 @@ func idsOfOpen(items []openItem) []int64 {
 	return column(items, func(it *openItem) int64 { return it.id })
 }
 
-// drawnIDs is the result of weir.drawn_ids.
+// drawnIDs is the result of weir.drawn_ids: the highest id that the sequence has issued, and who may still commit one.
 type drawnIDs struct {
 	epoch   string
 	highest int64
 	writers []string // the transactions that may still open an item with an id up to highest, in this epoch
 }
 
-// endedBy reports whether all writers had ended at a later reading. A prepared transaction may be any of them.
+// endedBy reports whether all of d's writers had ended by the time of a later reading. A prepared transaction can't be
+// identified, so while one exists, any of the writers may still be running.
 func (d drawnIDs) endedBy(later drawnIDs) bool {
 	return !slices.ContainsFunc(later.writers, func(w string) bool { return w == "prepared" || slices.Contains(d.writers, w) })
 }
 
-// finalID takes a new reading, and returns an id up to which all items that will ever commit are visible. That may be 0.
+// finalID records a new reading of the sequence. It returns an id up to which every item that will ever commit is
+// already visible, or 0 if this reading proves no such id.
 func (k *bookmarkKeeper) finalID(now drawnIDs) int64 {
 	before := k.awaited
 	switch {
@@ -128,9 +132,9 @@ func (k *bookmarkKeeper) finalID(now drawnIDs) int64 {
 	return 0
 }
 
-// MoveBookmark notes how far the lane's items are settled. The store and its copies then search for open items from
-// there, so an old snapshot doesn't slow them down. Their results stay the same. Call it after every few hundred items,
-// outside a transaction. again asks for another call soon, even if no items follow.
+// MoveBookmark records up to which id the lane's items are settled. The store and its copies then start their searches
+// for open items there, so that a long transaction's snapshot doesn't slow them down. The results of the searches stay
+// the same. Call it after every few hundred items, outside a transaction. If again is true, the bookmark may move further: call it again soon, even if no more items come.
 func (s *Store) MoveBookmark(ctx context.Context, c Claimer) (again bool, err error) {
 	keeper := s.keeper(c.Exporter)
 	keeper.moving.Lock()
@@ -171,8 +175,8 @@ func (s *Store) MoveBookmark(ctx context.Context, c Claimer) (again bool, err er
 
 var errOtherEpoch = errors.New("the bookmark is of another epoch")
 
-// readHeads returns the open items that are first in their lines or in none, in id order. unread is the id from which
-// there may be more, or 0.
+// readHeads returns the open items that are first in their line or belong to no line, in id order. If it couldn't read
+// all open items, unread is the id at which the unread ones begin; otherwise unread is 0.
 func (s *Store) readHeads(ctx context.Context, exporter string, b *bookmark) (heads []openItem, unread int64, err error) {
 	sql, args := b.statement("open_from_bookmark", variant{}, []parameter{
 		{"exporter", exporter},
@@ -190,14 +194,14 @@ func (s *Store) readHeads(ctx context.Context, exporter string, b *bookmark) (he
 	if len(open) == 0 {
 		return nil, 0, errOtherEpoch
 	}
-	open = open[1:] // without the row that says that the bookmark holds
+	open = open[1:] // the first row only says that the bookmark is still valid
 	if n := len(open); n >= bookmarkPage && open[n-bookmarkPage].id >= b.floor {
 		unread = open[n-1].id + 1
 	}
 	return firstOfEachLine(b.order, open), unread, nil
 }
 
-// firstOfEachLine leaves out the items that are behind others.
+// firstOfEachLine returns the open items that don't wait behind another item.
 func firstOfEachLine(order Order, open []openItem) (heads []openItem) {
 	type line struct{ source, orderKey string }
 	seen := map[line]bool{}
@@ -220,8 +224,9 @@ func firstOfEachLine(order Order, open []openItem) (heads []openItem) {
 	return heads
 }
 
-// Heads returns Claimer.Heads and Claimer.HeadsEnd for a sweep that begins now. ids is nil if the lane has no bookmark,
-// or if a scan is cheaper. outdated reports that MoveBookmark may help.
+// Heads returns the values of Claimer.Heads and Claimer.HeadsEnd for a sweep that begins now. ids is nil if the lane
+// has no bookmark, or if a scan is cheaper than looking up each head. If outdated is true, calling MoveBookmark may
+// help.
 func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, end int64, outdated bool, err error) {
 	b := s.bookmarkOf(c)
 	if b == nil {
@@ -232,14 +237,15 @@ func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, end int64, o
 		return nil, 0, true, nil
 	}
 	heads, unread, err := s.readHeads(ctx, c.Exporter, b)
-	const missingOrForbidden = "42" // then claims fail too, but only with a bookmark
+	// If an object is missing or forbidden (SQLSTATE class 42), claims that use the bookmark would fail too.
+	const missingOrForbidden = "42"
 	switch {
 	case errors.Is(err, errOtherEpoch), pgerr.Is(err, missingOrForbidden):
 		s.keeper(c.Exporter).current.CompareAndSwap(b, nil)
 		return nil, 0, true, nil
 	case err != nil:
 		return nil, 0, false, err
-	case c.Order == StopTheLine: // a replacement may go before the first item
+	case c.Order == StopTheLine: // a replacement item may have to be sent before the first open item
 		return nil, 0, unread != 0, nil
 	case unread == 0:
 		return idsOfOpen(heads), 0, full, nil
@@ -249,15 +255,15 @@ func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, end int64, o
 	return idsOfOpen(heads), unread, true, nil
 }
 
-// hasOldHead reports whether a scan from the first head could pass so many settled items that looking up each head is
-// cheaper.
+// hasOldHead reports whether the first head is so far below the floor that looking up each head is cheaper than
+// scanning the settled items in between.
 func (b *bookmark) hasOldHead() bool {
 	return len(b.heads) > 0 && b.floor-b.heads[0].id > idsPerHead*int64(len(b.heads))
 }
 
-// CheckBookmark drops the lane's bookmark if it hides an open item, and reports whether it has dropped it. That takes
-// an item with an id of its producer's choice or from a sequence that was set back, or one that was written while weir's
-// triggers were off.
+// CheckBookmark drops the lane's bookmark if searches that use it would miss an open item, and reports whether it did.
+// That can only happen if a producer chose an item's id itself, if the id sequence was set back, or if an item was
+// written while weir's triggers were off. It also drops a bookmark whose epoch is over.
 func (s *Store) CheckBookmark(ctx context.Context, c Claimer) (dropped bool, err error) {
 	b := s.bookmarkOf(c)
 	if b == nil {
@@ -275,8 +281,8 @@ func (s *Store) CheckBookmark(ctx context.Context, c Claimer) (dropped bool, err
 	return true, nil
 }
 
-// lanesFrom returns SQL for the table e (name, start), and its argument $1. It has each exporter, with an id below
-// which that has no open items.
+// lanesFrom returns the SQL of a derived table e (name, start), and the argument for its $1. The table has a row for
+// each exporter, and that exporter has no open item with an id below start.
 func (s *Store) lanesFrom(exporters ...string) (sql string, arg any) {
 	type lane struct {
 		Name  string `json:"name"`
@@ -297,7 +303,8 @@ func (s *Store) lanesFrom(exporters ...string) (sql string, arg any) {
 		if len(b.heads) > 0 {
 			lanes[i].Start = b.heads[0].id
 		}
-		// Only a relay may call the function, and only a relay has bookmarks.
+		// weir.item_epoch() is called only if there is a bookmark. Only relays have bookmarks, and only they may call
+		// it.
 		sql = `(SELECT name, CASE WHEN epoch = (SELECT weir.item_epoch()) THEN start ELSE 0 END AS start
                   FROM json_to_recordset($1::text::json) AS l (name text, epoch text, start bigint)) e`
 	}

@@ -11,8 +11,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 )
 
-// Claim claims those of the items that are due (T1), and returns them in id order. An item that is missing from the
-// result isn't due, is claimed or settled, or isn't visible yet: Lookup tells which. The statement is sql/claim.sql.
+// Claim leases those of the given items that are due (T1), and returns them in id order. If an item is missing from the
+// result, it isn't due, is already claimed or settled, or isn't visible yet: Lookup tells which. The statement is
+// sql/claim.sql.
 func (s *Store) Claim(ctx context.Context, c Claimer, ids []int64) ([]Item, error) {
 	return s.claim(ctx, c, "claim.sql", len(ids), parameter{"ids", ids})
 }
@@ -21,11 +22,12 @@ func (s *Store) Claim(ctx context.Context, c Claimer, ids []int64) ([]Item, erro
 type Enqueuing struct {
 	SQL  string
 	Args []any
-	Into []any // gets the row
+	Into []any // scan destinations for that row
 }
 
-// ClaimEnqueued runs e and claims its items (T1), in one transaction and one round trip. It claims none if more than limit
-// are the claimer's, or if they have more than 64 KiB together. The store needs a pool from relay.NewPool.
+// ClaimEnqueued runs e and claims the items that e enqueues (T1), in one transaction and one round trip. It claims none
+// if more than limit of them belong to the claimer's lane, or if those are larger than 64 KiB in total. The store needs
+// a pool from relay.NewPool.
 func (s *Store) ClaimEnqueued(ctx context.Context, c Claimer, e Enqueuing, limit int) ([]Item, error) {
 	c.first = &connect.Preceding{
 		SQL:  "SELECT e.*, set_config('weir.enqueued', coalesce(e.ids, '{}')::text, true) FROM (" + e.SQL + ") e",
@@ -40,35 +42,38 @@ type Claimer struct {
 	Exporter string
 	Owner    string // lease_owner, by which EndLeases finds the leases of a dead relay
 	Order    Order  // "" is BestEffort
-	// Scope is what the claimer can send, and Others what other relays with the same lane can, if that differs. The
-	// claimer leaves them the items that only they can send.
+	// Scope is what the claimer can send. Others has the scopes of other relays that serve the same lane with different
+	// settings. The claimer skips items that only those relays can send.
 	Scope  Scope
 	Others []Scope
-	// Bytes is how many bytes of payloads the claimer has room for; 0 is no limit. The first item always has its
-	// payload. Those that don't fit come without it, with Item.Unread set.
+	// Bytes limits the total size of the payloads that a claim returns; 0 is no limit. The first item always has its
+	// payload. Items whose payloads don't fit are claimed too, but have no payload, and have Item.Unread set.
 	Bytes int
-	// From is an id below which the claimer knows of no open items, so a scan needn't read what is left of the settled
-	// ones. A scan by lines ignores it.
+	// From is an id below which the claimer knows of no open items. A scan starts there, and so skips the index entries
+	// that settled items have left behind. Sweeps of PerKey and PerSource lanes ignore it.
 	From int64
-	// Heads, unless it is nil, has the only items that Sweep, DueAfter, NextDue and OthersTried look at, in id order.
-	// Store.Heads returns it. It must be the same for all pages of a sweep.
+	// Heads, unless it is nil, limits Sweep, DueAfter, NextDue and OthersTried to the items with these ids, which must
+	// ascend. Get it from Store.Heads, and keep it the same for all pages of a sweep.
 	Heads []int64
-	// HeadsEnd, unless it is 0, says that Heads only stands for the items below this id. A sweep then has two parts: at
-	// the end of Heads, go on after HeadsEnd-1, for a scan of the rest.
+	// HeadsEnd, unless it is 0, says that Heads covers only the ids below HeadsEnd. A sweep then has two phases: once
+	// it has gone through Heads, continue it with after = HeadsEnd-1 to scan the remaining items.
 	HeadsEnd int64
-	// Runs lets a claim take the items behind the first of a line too. They come after all first items in the result.
+	// Runs lets a claim take several consecutive items of a line, not only the first. In the result, these further
+	// items come after all first items.
 	Runs Runs
 	// Routing chooses the items' routes.
 	Routing Routing
-	// Bills makes the claim look among packed identities for Item.Barred. Only a billing provider's items are packed.
+	// Bills says that the lane sends to a billing provider. The claim then also searches the packed items for the same
+	// identity, to set Item.Barred. Other lanes' items are never packed.
 	Bills bool
 
-	first *connect.Preceding // of ClaimEnqueued
+	first *connect.Preceding // the statement that ClaimEnqueued runs before the claim
 }
 
-// Sweep claims up to limit due items (T1), from the one after the item after on: in id order, or line by line if the
-// lane is ordered. If it returns fewer, there were no more at that moment. Transactions that commit late may add items
-// with lower ids, so a relay always sweeps from 0 again. Items that follow others in a run don't count for limit or after.
+// Sweep finds and claims up to limit due items (T1), starting behind the item with the id after. It goes in id order,
+// or line by line if the lane is ordered. If it returns fewer than limit, no more were due at that moment. A
+// transaction that commits late can add items with lower ids, so a relay starts each new sweep at 0. Only the first
+// item of a run counts towards limit, or can serve as after.
 func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([]Item, error) {
 	if c.amongHeads(after) {
 		return s.claim(ctx, c, "sweep_among_heads", limit, c.headsAfter(after), parameter{"limit", limit})
@@ -76,7 +81,7 @@ func (s *Store) Sweep(ctx context.Context, c Claimer, after int64, limit int) ([
 	return s.claim(ctx, c, "sweep", limit, parameter{"after", c.after(after)}, parameter{"limit", limit})
 }
 
-// after returns the item after which a scan begins that is to go on after id.
+// after returns the parameter :after for a scan that continues a sweep behind id.
 func (c *Claimer) after(id int64) int64 {
 	switch {
 	case !c.Order.hasLines():
@@ -87,12 +92,12 @@ func (c *Claimer) after(id int64) int64 {
 	return id
 }
 
-// amongHeads reports whether the page of a sweep that follows an id takes its items from Heads.
+// amongHeads reports whether the sweep's page behind the id after takes its items from Heads, rather than from a scan.
 func (c *Claimer) amongHeads(after int64) bool {
 	return c.Heads != nil && (c.HeadsEnd == 0 || after < c.HeadsEnd-1)
 }
 
-// headsAfter returns the heads that a sweep hasn't passed.
+// headsAfter returns the parameter with the heads whose ids are above id.
 func (c *Claimer) headsAfter(id int64) parameter {
 	passed, _ := slices.BinarySearch(c.Heads, id+1)
 	return parameter{"heads_left", c.Heads[passed:]}
@@ -101,7 +106,7 @@ func (c *Claimer) headsAfter(id int64) parameter {
 // payloadColumn is the index of the payload in the result of a claim.
 const payloadColumn = 14
 
-// A claim that has found fewItems makes room for all at once, up to manyItems.
+// Once a claim has read fewItems rows, it grows its result slice in one step, to at most manyItems.
 const fewItems, manyItems = 32, 1000
 
 // claimStatement returns the variant of a claim or sweep that the claimer needs. which are the parameters that select the
@@ -123,7 +128,7 @@ func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql s
 	if c.Order.hasLines() {
 		runs := c.Runs
 		if v.others {
-			runs = Runs{} // a run could reach into their items
+			runs = Runs{} // a run could include items that only the other relays can send
 		}
 		parameters = append(parameters, parameter{"run_length", runs.Length}, parameter{"run_items", runs.Items})
 	}
@@ -142,12 +147,12 @@ func (s *Store) claimStatement(c Claimer, part string, which []parameter) (sql s
 	return sql, args, nil
 }
 
-// claim runs a claim that may find most items, and more only in runs.
+// claim runs a claim statement. most is the largest number of items that it can return, apart from followers in runs.
 func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, which ...parameter) ([]Item, error) {
 	if err := c.Order.check(); err != nil {
 		return nil, fmt.Errorf("claim: %w", err)
 	}
-	if most <= 0 { // a relay that stands aside tests its claims without items, and must not store its mapping
+	if most <= 0 { // a relay that isn't delivering tests the claim with no items, and must not store its mapping
 		c.Scope.Mapping = nil
 	}
 	if c.Scope.Mapping != nil {
@@ -175,7 +180,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 	var due pgtype.Timestamptz
 	room := c.Bytes
 	for rows.Next() {
-		if len(items) == fewItems { // then it is likely to be full
+		if len(items) == fewItems { // a claim with this many items is probably full
 			items = slices.Grow(items, max(0, min(most, manyItems)-fewItems))
 		}
 		items = append(items, Item{}) // read in place, since an Item is large
@@ -190,7 +195,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 			&it.Exporter, &it.TenantKey, &it.SubjectKind, &it.SubjectRef, &it.Account, &it.Mode,
 			&it.MappingVersion, &identity, payload, &it.OrderKey, &it.Source,
 			&it.Traceparent, &it.InsertedAt, &due, &it.TakenOver, &it.Untried, &cleared, &it.Refusals, &streamed, &it.Barred, &it.Follows)
-		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs have the last
+		if err := rows.Scan(columns[:len(rows.RawValues())]...); err != nil { // only claims with runs select Follows
 			return nil, fmt.Errorf("claim: %w", err)
 		}
 		copy(it.Identity[:], identity)

@@ -8,15 +8,15 @@ type StateCounts [len(States)]int64
 // Counts has a StateCounts for each exporter that has items, or had some.
 type Counts map[string]*StateCounts
 
-// countedExporters is the number of exporters that are counted by name. Producers choose the names, and each one adds
-// gauges to the metrics.
+// countedExporters is how many exporters are counted under their own names. It needs a limit because producers choose
+// the names, and each name adds gauges to the metrics.
 const countedExporters = 100
 
 // otherExporters is the name under which all further exporters are counted. No exporter can have this name.
 const otherExporters = "(other)"
 
-// Name returns the name under which c counts exporter: its own if there was room for it at the first call, otherwise
-// otherExporters.
+// Name returns the name under which c counts exporter, and adds the exporter to c if there is room. An exporter that
+// first appears when c is full is counted as otherExporters.
 func (c Counts) Name(exporter string) string {
 	if c[exporter] != nil {
 		return exporter

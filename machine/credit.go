@@ -9,19 +9,21 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
-// Rest is an amount below the value of the item Of.
+// Rest is the part of an item's value that the provider's sum lacks. Of is the item's id, and Amount is less than its
+// value.
 type Rest struct {
 	Of     int64
 	Amount int64
 }
 
-// Credit accepts items without sending them (T14, then T8), since the provider's sum has their amount already. It returns
-// the ids that it changed. Cause is the evidence.
+// Credit marks items as accepted without sending them (T14, then T8), because the provider's sum already includes their
+// amounts. It records f.Cause as the evidence, and returns the ids that it changed.
 //
-// For the Rest it enqueues two items. One bills that amount. The other has its negative, and is credited too, so that the
-// items still add up to what the producers have enqueued.
+// If the sum includes only part of one item, Credit enqueues two new items for f.Rest. The first bills the missing
+// amount. The second has the negative amount, and is marked as accepted without being sent, so that all items together
+// still add up to what the producers enqueued.
 //
-// If the database refuses some rows, the others are changed, and the error names those.
+// If the database refuses some rows, the other rows are still changed, and the error names the refused ones.
 func (s *Store) Credit(ctx context.Context, f Finding) ([]int64, error) {
 	parts, err := stuckrows.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(tx DB, ids []int64) ([]int64, error) {
 		store := s.on(tx)
@@ -75,12 +77,12 @@ func (s *Store) billRest(ctx context.Context, f Finding) error {
 	if err := fetch.Rows(ctx, s.db, step, enqueueRestSQL, f.Rest.Of, "offset", -f.Rest.Amount).One(&offset, &inserted); err != nil {
 		return err
 	}
-	f.At = inserted.Add(time.Microsecond) // the finding is about these two as well
+	f.At = inserted.Add(time.Microsecond) // so that the finding also covers the two new items
 	if _, err := s.changed(ctx, step, clearSQL, []int64{billed}, f.At, s.home.History, toSeconds(f.Memory)); err != nil {
 		return err
 	}
 	credited, err := s.credit(ctx, f, []int64{offset})
-	if err == nil && len(credited) == 0 { // it must never be sent
+	if err == nil && len(credited) == 0 { // fail the transaction: the negative item must never be sent
 		return stuckrows.ErrUnchanged
 	}
 	return err

@@ -9,13 +9,15 @@ import (
 type Leases struct {
 	Exporter string
 	Owner    string // lease_owner
-	// EndingAfter leaves out the leases that end by then, by the database's clock. The zero time leaves out none.
+	// EndingAfter selects only the leases that expire after this time, by the database's clock. The zero time selects
+	// all.
 	EndingAfter time.Time
 }
 
-// EndLeases makes leases end after delay (T16), or later for items that keep losing their leases. It returns the ids of the
-// items whose leases it has shortened. It is for leases whose outcomes nobody will write. If their owner does live, each
-// item is sent once more under the same identifier, or becomes uncertain if it may not be repeated.
+// EndLeases shortens leases so that they expire after delay (T16), and returns the ids of their items. An item whose
+// leases have expired repeatedly gets a longer delay. Use it for leases whose outcomes nobody will save, such as a dead
+// relay's. If the owner is in fact alive, each item is sent once more under the same identifier, or becomes uncertain
+// if it may not be sent again.
 func (s *Store) EndLeases(ctx context.Context, leases Leases, delay time.Duration) ([]int64, error) {
 	sql, args := statement("end_leases", variant{}, []parameter{
 		{"exporter", leases.Exporter},

@@ -14,17 +14,17 @@ type Cause struct {
 	Detail string // free text from outside; kept to one line of at most 200 characters
 }
 
-// These are the limits of last_error, in characters. With the ": " between them they stay below the column's 300.
+// The limits of the two parts of last_error, in characters. Joined by ": ", they stay below the column's limit of 300.
 const (
 	maxCode   = 60
 	maxDetail = 200
 )
 
-// maxAnswer limits the detail in the record of attempts, in characters.
+// maxAnswer limits weir.attempts.detail, in characters.
 const maxAnswer = 1000
 
-// maxProviderRef limits the provider's name for an item. It comes from outside, and a text that is too long for the
-// column would fail the settles of a whole batch.
+// maxProviderRef limits the provider's reference for an item, in characters. The provider chooses that text, and one
+// that is too long for the column would fail the statement that settles the whole batch.
 const maxProviderRef = 255
 
 // String returns the cause as last_error holds it: "code: detail", on one line, without control characters.
@@ -36,12 +36,12 @@ func (c Cause) String() string {
 	return code + ": " + detail
 }
 
-// code returns Code as columns hold it, never "".
+// code returns Code as it is stored: printable, shortened, and never "".
 func (c Cause) code() string { return cmp.Or(sanitize.Printable(c.Code, maxCode), "unknown") }
 
 var (
-	// ErrMappingChanged reports that the item has another mapping version than expected, so its payload was made by
-	// rules that the person didn't check. Test with errors.Is.
+	// ErrMappingChanged reports that the item's mapping version isn't the expected one, so its payload was made by
+	// rules that the operator didn't check. Test with errors.Is.
 	ErrMappingChanged = errors.New("machine: the item was staged under another mapping version")
 
 	// ErrNotFound reports that there is no such item. Test with errors.Is.
@@ -58,14 +58,14 @@ func (e *TransitionError) Error() string {
 	return fmt.Sprintf("machine: no transition %s --%s-->", cmp.Or(e.From, "none"), e.Event)
 }
 
-// StateMismatchError reports that an item isn't in the expected state. Current and Token are its state and lease_token,
-// read after the refusal.
+// StateMismatchError reports that an item isn't in the expected state. Current and Token are the item's state and
+// lease_token, read after the transition had failed.
 type StateMismatchError struct {
 	ID       int64
 	Expected State
 	Current  State
 	Token    int64
-	// Abandoned reports that a person has abandoned the item, which closes it.
+	// Abandoned reports that an operator has abandoned the item, so it can't change any more.
 	Abandoned bool
 }
 

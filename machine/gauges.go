@@ -7,8 +7,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// oldestSQL selects the age in seconds and the id of the oldest open item of exporter e.name. It reads one row.
-// The age includes the item's time in an outbox table.
+// oldestSQL selects the age in seconds and the id of the oldest open item of exporter e.name. It reads one row. If the
+// item came from an application's own outbox table, the age includes the time that it waited there.
 const oldestSQL = `
        SELECT extract(epoch FROM clock_timestamp() - o.since)::float8, d.id
          FROM weir.deliveries d
@@ -19,7 +19,7 @@ const oldestSQL = `
         ORDER BY d.exporter, d.id
         LIMIT 1`
 
-// age returns an age in seconds as a duration, and 0 if it is below zero: a clock may have been set back since.
+// age converts an age in seconds to a duration. A negative age, which a clock that was set back can cause, becomes 0.
 func age(seconds float64) time.Duration { return max(0, fromSeconds(seconds)) }
 
 // Oldest returns the age of the oldest open item of each exporter that has any.

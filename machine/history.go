@@ -8,20 +8,21 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// History says which attempts a lane records in weir.attempts. The database records takeovers in any case.
+// History is the setting that says which delivery attempts a lane records in weir.attempts. It is unrelated to
+// Home.History. Whatever the setting, the database records each takeover: a claim of an item whose lease had expired.
 //
-//   - A killed relay's attempt has no outcome. If the relay only hung, its late outcome is added, but doesn't change
-//     the item.
-//   - A crash leaves no gap. But if weir.attempts can't be written, the relay logs a warning and keeps delivering; weir
-//     show then names the missing attempts that counted towards policy.max_attempts.
-//   - Handing an item back unsent, as at a shutdown, isn't an attempt. If a provider refuses an item after accepting
-//     it, the history has the reason but no time.
+//   - If a relay is killed, its attempt has no outcome. If the relay only hung, its late outcome is added to the
+//     record, but doesn't change the item.
+//   - No attempt is missing after a crash. But if weir.attempts can't be written, the relay logs a warning and keeps
+//     delivering. weir show then names the missing attempts that counted towards policy.max_attempts.
+//   - Releasing an item without sending it, as at a shutdown, isn't an attempt.
+//   - If a provider refuses an item after accepting it, the item's history shows the reason but no time.
 type History string
 
 const (
-	// Setbacks records all attempts but a first one that is accepted: the item's own row says when that was.
+	// Setbacks records every attempt, except a first attempt that succeeds: the item's own row has the time of that.
 	Setbacks History = "setbacks"
-	// AllAttempts records that one too, with its relay and its duration.
+	// AllAttempts also records a successful first attempt, with its relay and its duration.
 	AllAttempts History = "all"
 	// NoAttempts records none.
 	NoAttempts History = "off"
@@ -30,17 +31,17 @@ const (
 // Histories are all values of History.
 var Histories = []History{Setbacks, AllAttempts, NoAttempts}
 
-// An item keeps its first and its latest attempts. Those that don't count towards Policy.MaxAttempts have no other
-// limit.
+// weir.attempts keeps only this many of an item's first and latest attempts. Nothing else would limit the rows of
+// attempts that don't count towards Policy.MaxAttempts.
 const (
 	FirstAttemptsKept  = 10
 	LatestAttemptsKept = 40
 )
 
-// Lost is the outcome of an attempt of which its relay has recorded nothing until the item was taken over.
+// Lost is the outcome of an attempt whose relay had recorded nothing by the time that the item was claimed again.
 const Lost = "lost"
 
-// Attempt is what came of one claim of an item. Its times are the database's.
+// Attempt is the result of one claim of an item. Its times are by the database's clock.
 type Attempt struct {
 	ItemID         int64     `json:"-"`
 	Token          int64     `json:"-"`
@@ -48,21 +49,23 @@ type Attempt struct {
 	Relay          string    `json:"relay"`
 	ClaimedAt      time.Time `json:"claimed_at,omitzero"` // zero if it is Lost
 	At             time.Time `json:"at"`                  // when it was recorded
-	Seconds        float64   `json:"seconds,omitempty"`   // that the call took; 0 without a call, or if it is Lost
+	Seconds        float64   `json:"seconds,omitempty"`   // the call's duration; 0 without a call, or if it is Lost
 	Outcome        string    `json:"outcome"`             // accepted, retry, uncertain, rejected, quarantined, or Lost
 	Code           string    `json:"code,omitempty"`
 	Detail         string    `json:"detail,omitempty"`
 	ProviderRef    string    `json:"provider_ref,omitempty"`
 	MayHaveArrived bool      `json:"may_have_arrived"`
-	// TakenOverAt is when the item was claimed again because this claim had expired. The outcome then had no effect.
+	// TakenOverAt is when the item was claimed again because this attempt's lease had expired. The attempt's outcome
+	// then didn't change the item.
 	TakenOverAt time.Time `json:"taken_over_at,omitzero"`
 }
 
 // Took returns how long the call took.
 func (a *Attempt) Took() time.Duration { return fromSeconds(a.Seconds) }
 
-// noteSQL has no fence: a late outcome changes no item, but it is what explains a second send. Its commit waits for no
-// disk, since that of the settle comes next, and flushes both.
+// noteSQL has no fence, because a late outcome should be recorded too: it changes no item, but it explains why the item
+// was sent a second time. The commit is asynchronous, since the commit that settles the item comes next and flushes
+// both.
 var noteSQL = `
 WITH noted AS (
     INSERT INTO weir.attempts (item_id, lease_token, claimed_at, seconds, may_have_arrived, outcome, code, detail, provider_ref,
@@ -85,10 +88,10 @@ WITH noted AS (
 )
 SELECT set_config('synchronous_commit', 'off', true)`
 
-// Note records attempts of a lane, each once however often it is called. It ignores Number, At and TakenOverAt. Don't
-// call it within a transaction: it makes the commit asynchronous.
+// Note records a lane's attempts in weir.attempts. Repeating a call adds no duplicates. It ignores the fields Number,
+// At and TakenOverAt. Don't call it within a transaction: it makes the commit asynchronous.
 //
-// ORDER: Note, then the settle. So wherever a relay dies, a settled outcome has its attempt.
+// ORDER: call Note before settling the items. Then every saved outcome has its attempt, whenever the relay dies.
 func (s *Store) Note(ctx context.Context, lane string, attempts []Attempt) error {
 	_, err := s.db.Exec(ctx, noteSQL,
 		column(attempts, func(a *Attempt) int64 { return a.ItemID }),

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// hurrySQL doesn't compare the token: an item that has failed once more since a person saw it is still meant.
+// hurrySQL doesn't compare lease_token: the operator still wants to retry an item that has failed again since they saw
+// it.
 const hurrySQL = `
 WITH changed AS (
     UPDATE weir.deliveries d
@@ -21,8 +22,8 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $2, 'retry', id, 'pending', 'pending', $3 FROM changed
 RETURNING item_id`
 
-// Hurry makes pending items due now (T17), and returns their ids. That ends any Wait, so a relay judges them
-// again. Their attempts and horizons stay as they are.
+// Hurry makes pending items due now (T17), and returns their ids. It ends any Wait, so a relay decides again whether
+// the items can be sent. Their attempt counts and horizons don't change.
 func (s *Store) Hurry(ctx context.Context, ids []int64, by Operator) ([]int64, error) {
 	if err := by.Validate(); err != nil {
 		return nil, fmt.Errorf("retry: %w", err)

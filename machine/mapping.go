@@ -13,19 +13,20 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Mapping is how an exporter turns the features that items name into meters. The claim that begins an item's first
-// attempt notes the claimer's Mapping. Retries and comparisons get the noted rule in Item.FeatureRule, so other settings
-// never move usage that a provider may have to another meter.
+// Mapping holds the rules by which an exporter turns the feature in an item's payload into a meter. The claim for an
+// item's first attempt stores the id of the claimer's Mapping with the item. Retries, and comparisons with the
+// provider, use that stored rule (Item.FeatureRule). So a change of settings never moves usage to another meter once
+// the provider may have received it.
 //
-// ORDER: a mapping is stored in weir.mappings before any claim notes it.
+// ORDER: a mapping is stored in weir.mappings before any claim refers to it.
 type Mapping struct {
 	id       int64
 	versions []string
 	rules    string // a JSON object, by feature
 }
 
-// NewMapping returns the mapping that sends items of some mapping versions by a rule for each feature. A rule is a JSON
-// object with the text "meter". The rest of it is the exporter's own.
+// NewMapping returns the mapping for items with one of the given mapping versions. rules has a rule for each feature: a
+// JSON object with the string field "meter", and any other fields that the exporter needs.
 func NewMapping(versions []string, rules map[string]json.RawMessage) (*Mapping, error) {
 	text, err := json.Marshal(rules) // with sorted keys
 	if err != nil {
@@ -39,11 +40,11 @@ func NewMapping(versions []string, rules map[string]json.RawMessage) (*Mapping, 
 	}, nil
 }
 
-// FeatureRuleSQL is Item.FeatureRule, for a row d of weir.deliveries and its row o of weir.outbox.
+// FeatureRuleSQL selects Item.FeatureRule, for a row d of weir.deliveries and its row o of weir.outbox.
 const FeatureRuleSQL = `CASE WHEN ` + sentFeatureSQL + ` THEN (
        SELECT rule FROM weir.feature_rule(d.exporter, o.payload ->> 'feature', o.mapping_version, d.mapping_id, d.first_attempt_at)) END`
 
-// GuessedMeterSQL holds for such rows if the item may have been sent to a meter that weir has no note of.
+// GuessedMeterSQL is true for the same d and o if the item may have been sent, but weir didn't record to which meter.
 const GuessedMeterSQL = `(d.mapping_id IS NULL AND ` + sentFeatureSQL + `)`
 
 const sentFeatureSQL = `d.first_attempt_at IS NOT NULL AND o.payload ? 'feature' AND o.payload ->> 'meter' IS NULL`
@@ -56,14 +57,15 @@ SELECT $1, key, $2, $3, value
  ORDER BY key
     ON CONFLICT (exporter, feature, id) DO UPDATE SET used_at = now()`
 
-// keptMapping is a mapping that a store has stored. Another history may lack it.
+// keptMapping identifies a mapping that a Store has written to weir.mappings. It includes the history, because the row
+// may be missing after a failover or a restore.
 type keptMapping struct {
 	history  string
 	exporter string
 	id       int64
 }
 
-// keepMapping stores an exporter's mapping, unless the store has done so.
+// keepMapping writes an exporter's mapping to weir.mappings, unless this store has already done so.
 func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) error {
 	key := keptMapping{history: s.home.History, exporter: exporter, id: m.id}
 	if _, kept := s.mappings.Load(key); kept {
@@ -84,7 +86,8 @@ SELECT d.id, ` + FeatureRuleSQL + `
   JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
  WHERE d.id = ANY ($1::bigint[])`
 
-// recallRules sets FeatureRule in claimed items. It runs a statement only if some are retries that may name a feature.
+// recallRules sets FeatureRule in claimed items. It queries the database only if some items were attempted before and
+// may have a feature in their payload.
 func (s *Store) recallRules(ctx context.Context, items []Item) error {
 	var ids []int64
 	retries := map[int64]*Item{}

@@ -11,12 +11,12 @@ import (
 	"github.com/weir-relay/weir/internal/base/server"
 )
 
-// A claim that the client gives up may commit all the same, and then nobody has its items until their leases expire. If
-// the server cancels it, the client learns either its result or that it has failed. So a statement that hangs is found
-// by a comment, and cancelled from another session.
+// If the client gives up on a claim that hangs, the claim may still commit, and then no relay sends its items until
+// their leases expire. If the server cancels the claim instead, the client always gets either the result or an error.
+// So a relay marks its statements with an SQL comment, and cancels one that hangs from another session.
 
-// Marked returns a store whose statements CancelMarked finds. mark must be unique, and only of letters and digits. The
-// store's Try takes no transaction.
+// Marked returns a store whose statements CancelMarked can find. mark must be unique, and consist of letters and
+// digits. Try on the returned store doesn't open a transaction.
 func (s *Store) Marked(mark string) *Store {
 	return s.on(marked{s.db, comment(mark)})
 }
@@ -38,7 +38,8 @@ func (m marked) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, e
 	return m.DB.Query(ctx, m.comment+sql, args...)
 }
 
-// cancelMarkedSQL spares statements that only wait for a synchronous standby or for their client: no row is at fault.
+// cancelMarkedSQL doesn't cancel statements that wait for a synchronous standby or for their client, since no row is
+// blocking those.
 var cancelMarkedSQL = `SELECT ` + server.AsLogin(`ARRAY(
 SELECT pg_cancel_backend(pid)
   FROM pg_stat_activity

@@ -10,9 +10,10 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
-// No fingerprint tells every copy of a database from its original. So a row that says "unsent" only proves that this
-// copy hasn't sent the item. That is enough while a billing provider would still recognise the identifier from any
-// other copy. After that the item is old, and is sent only once the provider's sums or a person have cleared it.
+// weir can't detect every copy of a database. So a row that says "unsent" only proves that this copy hasn't sent the
+// item: another copy may have. That is harmless while the billing provider still remembers the item's identifier, and
+// so ignores the duplicate. After that time the item is called old. An old item is sent only after it has been cleared:
+// by the provider's sums, if they show that it never arrived, or by an operator.
 
 // The codes in last_error of old items.
 const (
@@ -24,21 +25,23 @@ const (
 	CodeAlreadyCounted = "already_counted"
 )
 
-// Age is the rule by which the items of a billing provider's lane become old.
+// Age has what is needed to decide whether an item in a billing provider's lane is old.
 type Age struct {
-	// Memory is how long the provider surely remembers an identifier.
+	// Memory is how long the provider is guaranteed to remember an identifier.
 	Memory time.Duration
 	// Absent is Home.Absent.
 	Absent Span
 	// LostUntil is Home.LostUntil.
 	LostUntil time.Time
-	// MayOverflow reports whether a relay may have chosen the stream for an item. It is nil if the lane's route is fixed.
+	// MayOverflow reports whether a relay may have sent an item through the provider's event stream (see Route). It is
+	// nil if the lane always uses the same route.
 	MayOverflow func(*Item) bool
 }
 
-// LostRoute reports whether a lost history may have sent an item by another route than this one would choose. The provider
-// would then not recognise it, however young it is. So it is cleared like an old item, once the provider has had the time to
-// count what that history has sent. used is as for Exposed.
+// LostRoute reports whether the item may have been sent before a failover that lost commits, by another route than the
+// relay would choose now. The provider would then not recognise the duplicate, however recent the item is. So the item
+// must be cleared like an old one, once the provider has had time to count what was sent before the failover. used is
+// the same as for Exposed.
 func (a Age) LostRoute(it *Item, used func() time.Time) bool {
 	if a.MayOverflow == nil || a.LostUntil.IsZero() || it.Route != NoRoute {
 		return false
@@ -51,14 +54,16 @@ func (a Age) LostRoute(it *Item, used func() time.Time) bool {
 	return exposed && a.MayOverflow(it)
 }
 
-// Exposed returns since when another copy of the database may have sent an item: since it was inserted, or since
-// the time that Clear or Backdate has recorded.
+// Exposed returns the earliest time at which another copy of the database may have sent the item. Usually that is when
+// the item was inserted, or the time that Clear or Backdate has recorded.
 //
-// While no relay worked here, another copy may also have enqueued usage that this one enqueues later: a window of raw
-// usage, or an item that a producer reports again. So the time of the usage counts too. used returns it, or zero.
+// It can be earlier. While no relay worked in this database, another copy may have enqueued usage that this copy
+// enqueues only later: a window of raw usage, or an item that a producer reports again. So the time of the usage counts
+// too. used returns that time, or zero if it is unknown.
 //
-// The items of an hour become old together. Otherwise weir would send a part of the hour, and then be unable to tell
-// that part from the rest in the provider's sum.
+// If Memory is at least 12 hours, the result is rounded down to the hour, so that the items of an hour become old
+// together. Otherwise weir would send some of them, and then be unable to tell those from the rest in the provider's
+// sum.
 func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
 	if it.ClearedAt.After(it.InsertedAt) {
 		return it.ClearedAt
@@ -77,8 +82,8 @@ func (a Age) Exposed(it *Item, used func() time.Time) time.Time {
 	return since
 }
 
-// usedSince returns how early the usage of an item may be, if the item is dated at a time. An item of a window has the
-// time of its latest row, and may add up earlier rows of that hour.
+// usedSince returns the earliest possible time of the usage in an item whose timestamp is at. A window's item has the
+// timestamp of its latest row, but may include earlier rows of the same hour.
 func usedSince(it *Item, at time.Time) time.Time {
 	if it.SubjectKind == "window" {
 		return at.Truncate(time.Hour)
@@ -86,7 +91,7 @@ func usedSince(it *Item, at time.Time) time.Time {
 	return at
 }
 
-// Old reports whether the provider may have forgotten, at now, an item that is exposed since a time.
+// Old reports whether the provider may by now have forgotten an item that it received at the time exposed.
 func (a Age) Old(exposed, now time.Time) bool { return !now.Before(exposed.Add(a.Memory)) }
 
 const mayHaveOldSQL = `
@@ -96,25 +101,27 @@ SELECT EXISTS (
           AND d.exporter = $1
           AND coalesce(d.cleared_at, (SELECT o.inserted_at FROM weir.outbox o WHERE o.id = d.id)) < now() - $2 * interval '1 second')`
 
-// MayHaveOld reports whether an exporter has open items that may be old by their own times, whatever those of their usage.
+// MayHaveOld reports whether an exporter has open items that may be old. It judges by when the items were inserted or
+// cleared, and ignores the times of their usage.
 func (s *Store) MayHaveOld(ctx context.Context, exporter string, a Age) (found bool, err error) {
-	// Exposed rounds down to the hour.
+	// An hour is subtracted because Exposed rounds down to the hour.
 	return fetch.Value[bool](ctx, s.db, "look for old items", mayHaveOldSQL, exporter, toSeconds(a.Memory-time.Hour))
 }
 
 // Finding is what a reading of the provider's sums says about old pending items.
 type Finding struct {
 	IDs []int64
-	// At is when the reading began. It says nothing about items that were inserted or cleared later, such as one that
-	// has another item's id after a restore.
+	// At is when the reading began. The finding doesn't apply to items that were inserted or cleared later. After a
+	// restore, such an item can have the id of one that the reading was about.
 	At time.Time
-	// Memory is Age.Memory. An item that another relay has cleared within that time before At is no longer old.
+	// Memory is Age.Memory. The finding doesn't apply to an item that another relay cleared less than Memory before At,
+	// since that item is no longer old.
 	Memory time.Duration
-	// Exposed is the earliest time at which another copy may have sent one of the items. Not for Clear.
+	// Exposed is the earliest time at which another copy may have sent one of the items. Clear ignores it.
 	Exposed time.Time
-	// Rest, unless it is zero, is the part of one item that the provider's sum lacks. Only for Credit.
+	// Rest, unless it is zero, is the part of one item that the provider's sum lacks. Only Credit uses it.
 	Rest Rest
-	// Cause is why they aren't cleared. Not for Clear.
+	// Cause is why the items can't be cleared. Clear ignores it.
 	Cause
 }
 
@@ -149,14 +156,14 @@ RETURNING d.id`
 // Clear records that the provider didn't have the items, and makes them due unless they wait for something else (T13).
 // It returns the ids that it changed.
 //
-// If the database refuses some rows, the others are changed, and the error names those.
+// If the database refuses some rows, the other rows are still changed, and the error names the refused ones.
 func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
 	return s.find(ctx, "clear", clearSQL, f)
 }
 
-// distrustSQL counts the items as attempted since they are exposed, so that sending them needs a person who accepts the
-// risk. A token above 0 keeps their place in a line that stops for them. next_attempt_at is the time of the last attempt,
-// as after Doubt.
+// distrustSQL dates the items' first attempt back to Finding.Exposed, so that they are sent only if an operator accepts
+// the risk of billing them twice. It raises lease_token to at least 1, because a StopTheLine lane waits only for items
+// with a token above 0. As after Doubt, next_attempt_at holds the time of the last attempt.
 var distrustSQL = foundSQL + `
 UPDATE weir.deliveries d
    SET state = 'uncertain',
@@ -170,14 +177,15 @@ UPDATE weir.deliveries d
    AND d.state = 'pending'
 RETURNING d.id`
 
-// Distrust leaves old items that the provider's sums don't clear to a person (T14). It returns the ids that it changed.
+// Distrust makes old items uncertain because the provider's sums don't clear them, so that an operator decides about
+// them (T14). It returns the ids that it changed.
 //
-// If the database refuses some rows, the others are changed, and the error names those.
+// If the database refuses some rows, the other rows are still changed, and the error names the refused ones.
 func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
 	return s.find(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
 }
 
-// find writes a finding.
+// find runs sql, which begins with foundSQL, for the finding's items.
 func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
 	parts, err := stuckrows.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
 		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History, toSeconds(f.Memory)}, more...)...)

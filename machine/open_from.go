@@ -8,16 +8,17 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// From returns a store whose Oldest, OldItems and Unrecorded leave out the open items below an id for each lane, and so
-// don't read what an old snapshot keeps there. The ids are a relay's recent Survey.OpenFrom. Unlike a bookmark, they hide
-// an item that was requeued since: so use the results only for showing them.
+// From returns a store whose Oldest, OldItems and Unrecorded start at the given id in each lane. They then skip the
+// index entries of settled items, which a long transaction's snapshot keeps. Pass a recent Survey.OpenFrom. Unlike a
+// bookmark, these ids can hide an item that was requeued since, so use the results only for display.
 func (s *Store) From(starts map[string]int64) *Store {
 	other := *s
 	other.starts = starts
 	return &other
 }
 
-// openFromSQL selects the open items of all lanes. $1 is the result of startsJSON. All names sort before a tilde.
+// openFromSQL selects the open items of all lanes. $1 is the result of startsJSON. '~' serves as the upper bound, since
+// every lane's name sorts before it.
 const openFromSQL = `
        SELECT d.*
          FROM (SELECT key COLLATE "C", value::bigint, lead(key, 1, '~') OVER (ORDER BY key COLLATE "C")
@@ -30,13 +31,13 @@ const openFromSQL = `
               OFFSET 0) d`
 
 func (s *Store) startsJSON() string {
-	starts := map[string]int64{"": 0} // for the lanes before the first name
+	starts := map[string]int64{"": 0} // covers the lanes whose names sort before the first one in s.starts
 	maps.Copy(starts, s.starts)
-	text, _ := json.Marshal(starts) // names and numbers can't fail
+	text, _ := json.Marshal(starts) // encoding strings and numbers can't fail
 	return string(text)
 }
 
-// OldItems are the old items of a lane that have the same code.
+// OldItems counts the old items (see Age) of one lane that have the same code.
 type OldItems struct {
 	Lane, Code string
 	Items      int64
@@ -52,7 +53,7 @@ SELECT exporter, code, count(*), min(last_error)
  GROUP BY 1, 2
  ORDER BY 1, 2`
 
-// OldItems counts the old items that wait for the provider's sums, or for a person.
+// OldItems counts the old items that wait for the provider's sums, or for an operator's decision.
 func (s *Store) OldItems(ctx context.Context) ([]OldItems, error) {
 	return fetch.Structs[OldItems](ctx, s.db, "count old items", oldItemsSQL, s.startsJSON())
 }
@@ -63,7 +64,8 @@ SELECT 'item ' || id || ' waits: ' || last_error
  WHERE starts_with(last_error, 'combinations_unread')
  LIMIT 1`
 
-// Unrecorded describes one of the items that wait since weir.combinations refuses their dimensions, if there are any.
+// Unrecorded describes one item that waits because its dimensions couldn't be recorded in weir.combinations. The result
+// is empty if there is no such item.
 func (s *Store) Unrecorded(ctx context.Context) ([]string, error) {
 	return fetch.Values[string](ctx, s.db, "find items that wait for weir.combinations", unrecordedSQL, s.startsJSON())
 }

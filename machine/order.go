@@ -8,11 +8,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Order is the ordering policy of a lane: which items have to wait for earlier ones.
+// Order is the ordering policy of a lane: which items have to wait for earlier ones. Open items that must be sent one
+// after the other form a line.
 type Order string
 
-// The ordering policies. None of them orders concurrent producers: if an item commits after one with a higher id was
-// sent, it comes after that. Producers that need more must serialise the transactions that enqueue one key.
+// The ordering policies. None of them orders concurrent producers: if an item commits after one with a higher id has
+// been sent, it is sent later despite its lower id. Producers that need a strict order must serialise the transactions
+// that enqueue items with the same key.
 const (
 	// BestEffort sends in id order. No item waits.
 	BestEffort Order = "best_effort"
@@ -21,8 +23,9 @@ const (
 	PerKey Order = "per_key"
 	// PerSource sends an item after all earlier open items with the same source, whatever their keys.
 	PerSource Order = "per_source"
-	// StopTheLine sends one item at a time, the earliest open one. It sends none while an item that was sent waits for
-	// a person: uncertain, rejected or quarantined, and not abandoned. Replacements go first.
+	// StopTheLine sends one item at a time, the earliest open one. It sends nothing while an item that was attempted is
+	// uncertain, rejected or quarantined, until an operator resolves or abandons that item. An item that replaces
+	// another is sent before all others.
 	StopTheLine Order = "stop_the_line"
 )
 
@@ -45,21 +48,22 @@ func (o Order) check() error {
 	return nil
 }
 
-// Runs limits the runs of a claim. A run is the first item of a line and those that follow it without a gap. The
-// claimer must send them in order, and hand back all that come after one that isn't accepted, or that the claim hasn't
-// returned since one of its rows is broken. The zero Runs claims only the first items.
+// Runs limits how many consecutive items of a line one claim takes. A run is the first item of a line, and the items
+// that follow it without a gap. The claimer must send a run in order. If an item isn't accepted, or is missing from the
+// claim's result because one of its rows is broken, the claimer must release all later items of the run unsent. The
+// zero Runs claims only the first item of each line.
 //
-// Only items without an earlier attempt form a run. So after a failure or a crash each item goes alone, and an item that
-// fails again and again costs those behind it nothing.
+// Only items without an earlier attempt form a run. So after a failure or a crash each item is claimed alone, and an
+// item that keeps failing doesn't use up the attempts of those behind it.
 //
-// Only PerKey and PerSource have runs, and only while the claimer has no Others. sql/runs.sql finds them.
+// Only PerKey and PerSource have runs, and only while Claimer.Others is empty. The SQL is in sql/runs.sql.
 type Runs struct {
 	Length int // the most items in one run
 	Items  int // the most items in all runs: each gets an equal share, and at least its first item
 }
 
-// Successors returns the items that may be next in line after items, which were settled. It returns none if the lane
-// isn't ordered.
+// Successors takes items that were just settled, and returns the ids of the items that may now be first in their lines.
+// It returns none if the lane isn't ordered.
 func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int64, error) {
 	if !slices.ContainsFunc(items, c.Order.inLine) {
 		return nil, nil
@@ -82,7 +86,7 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 	return ids, nil
 }
 
-// Halts returns the item behind which a lane with StopTheLine stands still until a person has settled it, or 0.
+// Halts returns the id of the item that blocks a StopTheLine lane until an operator resolves it, or 0 if there is none.
 func (s *Store) Halts(ctx context.Context, exporter string) (id int64, err error) {
 	return fetch.Value[int64](ctx, s.db, "what stops the line", `
 SELECT coalesce((SELECT d.id FROM weir.deliveries d

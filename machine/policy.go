@@ -19,7 +19,7 @@ type Policy struct {
 	// Number of counted attempts after which an item becomes uncertain. If you set it, failures also count while the
 	// lane has nothing else to send, unless the destination is known to be down.
 	MaxAttempts int `yaml:"max_attempts"`
-	// MaxAttemptsSet says that MaxAttempts counts as set, even if it equals the default.
+	// MaxAttemptsSet makes the relay treat MaxAttempts as set explicitly, even if it equals the default.
 	MaxAttemptsSet bool
 	// How long after its first attempt weir may send an item again. A lane can have its own. For a Stripe lane, horizon
 	// and lease together must stay below the 24 hours for which Stripe promises to know an identifier: a later resend
@@ -73,16 +73,16 @@ func Jitter(d time.Duration) time.Duration {
 	return d + time.Duration(rand.Int64N(int64(d)/4+1))
 }
 
-// Cost says whether a failed attempt counts.
+// Cost says whether a failed attempt counts towards Policy.MaxAttempts, and whether it starts the horizon.
 type Cost uint8
 
 const (
 	// Counted: the attempt counts towards Policy.MaxAttempts.
 	Counted Cost = iota
-	// Waived: the attempt doesn't count, since its failure says nothing about the item: the provider was down, or
-	// wanted fewer calls. The horizon runs all the same, since the item may have arrived.
+	// Waived: the attempt doesn't count, since its failure says nothing about the item: the provider was down, or was
+	// limiting the rate. The attempt still starts the horizon, since the item may have arrived.
 	Waived
-	// Unsent: the request provably never reached the provider, or was refused unread. The claim is undone: the attempt
-	// doesn't count, and the horizon doesn't begin with it.
+	// Unsent: the request provably never reached the provider, or the provider refused it without reading it. The claim
+	// is undone: the attempt doesn't count, and doesn't start the horizon.
 	Unsent
 )

@@ -43,13 +43,14 @@ type Record struct {
 
 	// WaitReason is the Wait.Reason of a pending item.
 	WaitReason string `json:"-"`
-	// UnseenAttemptAt is since when another copy of the database may have sent an item that this copy never attempted.
+	// UnseenAttemptAt is the earliest time at which another copy of the database may have sent the item. It is set only
+	// if this copy never attempted the item.
 	UnseenAttemptAt *time.Time `json:"unseen_attempt_at,omitempty"`
-	// RejectedOnWord reports that a person has rejected the item when it was uncertain, without evidence.
+	// RejectedOnWord reports that the item was uncertain, and that an operator declared it rejected without evidence.
 	RejectedOnWord bool `json:"-"`
 	// InDoubt reports that the item is in doubt after a failover, or is uncertain and will be in doubt once it is accepted.
 	InDoubt bool `json:"-"`
-	// Replaced reports that the item was abandoned for a corrected copy.
+	// Replaced reports that the item was abandoned because a corrected copy took its place.
 	Replaced bool `json:"-"`
 }
 
@@ -85,9 +86,10 @@ func (r *Record) Code() string {
 	return ""
 }
 
-// Version returns the item's version as it was read, for a decision about it.
+// Version returns the item's version at the time it was read. Pass it to transitions such as RequeueAll, which skip an
+// item that has changed since.
 func (r *Record) Version() Version {
-	identity, _ := ParseIdentifier(r.Identifier) // the database has made it
+	identity, _ := ParseIdentifier(r.Identifier) // always valid, since the database generated it
 	return Version{Ref: Ref{r.ID, r.LeaseToken}, Identity: identity}
 }
 
@@ -112,8 +114,9 @@ func (p PayloadText) MarshalJSON() ([]byte, error) { return json.RawMessage(p).M
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *PayloadText) UnmarshalJSON(b []byte) error { return (*json.RawMessage)(p).UnmarshalJSON(b) }
 
-// RecordsSQL selects Records. Its verbs are for the payload, for FROM and WHERE, for the order and for the limit.
-// d may be a packed item, which has no column wait_reason.
+// RecordsSQL is a format string for a query that selects Records. Its four verbs take the payload's expression, the
+// FROM and WHERE clauses, the ORDER BY clause and the limit. wait_reason comes from a subquery, because d may be a
+// packed item, which lacks that column.
 var RecordsSQL = `
 SELECT id, d.state, d.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode, o.mapping_version,
        'weir_' || encode(o.identity, 'hex') AS identifier, %s AS payload, o.order_key, o.source, o.traceparent, o.inserted_at,

@@ -10,16 +10,16 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
-// This file lets a relay go on past rows that the database refuses to change, or keeps locked.
+// This file lets a relay keep delivering when the database refuses to change some rows, or keeps them locked.
 
-// Try runs do in a transaction of its own, in which a statement fails if it runs, or waits for a lock, for longer than
-// its limit.
+// Try runs do in a transaction of its own. In it, a statement fails if it runs for longer than statement, or waits for
+// a lock for longer than lock.
 func (s *Store) Try(ctx context.Context, statement, lock time.Duration, do func(*Store) error) error {
 	return stuckrows.Try(ctx, s.db, stuckrows.Patience{Statement: statement, Lock: lock}, func(db DB) error { return do(s.on(db)) })
 }
 
-// SweepApart is Sweep from the first item on, but passes over items whose claim the database refuses. It returns an
-// error, which may name such items, only if it could claim no item.
+// SweepApart is like Sweep with after = 0, but skips the items whose claim the database refuses. It returns an error
+// only if it could claim no item at all. That error may name the refused items.
 func (s *Store) SweepApart(ctx context.Context, c Claimer, limit int) ([]Item, error) {
 	items, err := s.Sweep(ctx, c, 0, limit)
 	if pgerr.State(err) == "" {

@@ -22,9 +22,10 @@ type Reported struct {
 	State    State
 }
 
-// LockReported returns those of the named items that are sent to a destination, and locks them until tx ends. So if a
-// relay accepts one of them, either the acceptance is committed before, and the caller can reject the item, or the
-// relay finds what the caller has recorded about it.
+// LockReported returns the items that have one of the identities and belong to the destination from, and locks them
+// until tx ends. The lock prevents a race with a relay that is accepting one of them. Either the acceptance commits
+// first, and the caller can reject the item. Or the acceptance comes second, and finds the report that the caller has
+// recorded.
 func LockReported(ctx context.Context, tx pgx.Tx, from Destination, identities [][32]byte) ([]Reported, error) {
 	return lockReported(ctx, tx, from, identities)
 }
@@ -35,7 +36,8 @@ func lockReported(ctx context.Context, tx DB, from Destination, identities [][32
 	}
 	named := column(identities, func(i *[32]byte) []byte { return i[:] })
 	found, err := lockUnpacked(ctx, tx, from, named)
-	mayRepeat := func(r Reported) bool { return r.State == Pending || r.State == Quarantined } // a packed item
+	// A row that hasn't been sent may be the duplicate of a packed item, and then the report is about the packed one.
+	mayRepeat := func(r Reported) bool { return r.State == Pending || r.State == Quarantined }
 	if err != nil || len(found) == len(named) && !slices.ContainsFunc(found, mayRepeat) {
 		return found, err
 	}
@@ -69,7 +71,7 @@ type Original struct {
 	Age time.Duration
 }
 
-// originalSQL prefers a packed item to a later row with its identity, which is never sent.
+// originalSQL prefers a packed item to a later row with the same identity, since that duplicate is never sent.
 const originalSQL = `
 SELECT state, exporter, destination_account, mode,
        coalesce(extract(epoch FROM clock_timestamp() - coalesce(first_attempt_at, accepted_at)), 0)::float8
@@ -102,10 +104,10 @@ func ParseIdentifier(identifier string) (identity [32]byte, ok bool) {
 	return identity, err == nil
 }
 
-// ReportApart rejects the accepted items among those that an error report names, after the report's own transaction has
-// failed. It returns the ids that it changed.
+// ReportApart is the fallback for an error report whose own transaction has failed. It rejects the accepted items that
+// the report names, and returns the ids that it changed.
 //
-// If the database refuses some rows, the others are rejected, and the error names those.
+// If the database refuses some rows, the other items are still rejected, and the error names the refused rows.
 func ReportApart(ctx context.Context, db DB, from Destination, refusals []Refusal) ([]int64, error) {
 	type named struct {
 		Refusal

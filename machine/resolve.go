@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 )
 
-// These transitions resolve what a delivery has left open: the provider's records confirm or reject accepted items (T7,
-// T10), and uncertain ones are settled by a person or by evidence (T8). If a person decides, the same statement records
-// that in weir.operations.
+// This file has the transitions that follow a delivery. The provider's records confirm or reject accepted items (T7,
+// T10), and an operator or evidence resolves uncertain items (T8). The statement that applies an operator's decision
+// also records it in weir.operations.
 
 const confirmSQL = `
 UPDATE weir.deliveries d
@@ -27,20 +27,23 @@ UPDATE weir.deliveries d
    AND d.state = 'accepted'
 RETURNING d.id`
 
-// Confirm records that the provider's records contain the items (T7). It returns the ids that it changed. The claims
-// are those under which the items were accepted: after a failover that lost commits, an id alone may be another item's.
+// Confirm records that the provider's records contain the items (T7). It returns the ids that it changed. Pass the
+// claims under which the items were accepted: after a failover that lost commits, the same id may belong to another
+// item.
 func (s *Store) Confirm(ctx context.Context, claims []Ref) ([]int64, error) {
 	_, ids, tokens := refs(claims)
 	confirmed, err := s.changed(ctx, "confirm", confirmSQL, ids, tokens)
 	if err != nil || len(confirmed) == len(ids) {
 		return confirmed, err
 	}
-	// ORDER: an item that is packed while the first statement waits for its row is found by the second.
+	// ORDER: packed items come second, so that an item is found even if it was packed while the first statement waited
+	// for its row.
 	packed, err := s.changed(ctx, "confirm", `SELECT * FROM weir.confirm_packed($1, $2)`, ids, tokens)
 	return append(confirmed, packed...), err
 }
 
-// ConfirmEach is Confirm, but returns stuckrows.ErrUnchanged if it has skipped an item that is still accepted under its claim.
+// ConfirmEach is like Confirm, but returns stuckrows.ErrUnchanged if the UPDATE skipped an item that it should have
+// changed: one that is still accepted, with the same token.
 func (s *Store) ConfirmEach(ctx context.Context, claims []Ref) ([]int64, error) {
 	confirmed, err := s.Confirm(ctx, claims)
 	if err != nil || len(confirmed) == len(claims) {
@@ -72,7 +75,7 @@ type Refusal struct {
 	Cause
 }
 
-// reportSQL finds the ids first, since every statement locks rows in the order of their ids.
+// reportSQL finds the ids first, because all statements must lock rows in id order to avoid deadlocks.
 const reportSQL = `
 WITH named AS MATERIALIZED (
     SELECT o.id, s.cause
@@ -93,7 +96,7 @@ UPDATE weir.deliveries d
 RETURNING d.id`
 
 // Report records that the provider refused the items after it had accepted them (T10). It returns the ids that it
-// changed. Items that were sent to another destination than from stay as they are.
+// changed. It changes only items that were sent to the destination from.
 func (s *Store) Report(ctx context.Context, from Destination, refusals []Refusal) ([]int64, error) {
 	identities := column(refusals, func(r *Refusal) []byte { return r.Identity[:] })
 	causes := column(refusals, func(r *Refusal) string { return r.Cause.String() })
@@ -111,8 +114,8 @@ func (s *Store) Report(ctx context.Context, from Destination, refusals []Refusal
 	return append(rejected, unpacked...), err
 }
 
-// unpack puts packed items back into their tables. Call it after a statement has missed them: one that is packed while that
-// statement waits for its row is then found too.
+// unpack moves packed items back into weir.outbox and weir.deliveries. Call it after a statement has missed the items,
+// not before: then it also finds an item that was packed while the statement waited for its row.
 func unpack(ctx context.Context, db DB, identities [][]byte) error {
 	_, err := db.Exec(ctx, `SELECT weir.unpack($1)`, identities)
 	return fetch.Wrap("unpack items", err)
@@ -124,7 +127,7 @@ type Operator struct {
 	Reason string
 }
 
-// Validate returns an error if one of them is missing or too long.
+// Validate returns an error if Actor or Reason is missing or too long.
 func (o Operator) Validate() error {
 	switch {
 	case o.Actor == "":
@@ -137,8 +140,8 @@ func (o Operator) Validate() error {
 	return nil
 }
 
-// recoverSQL leaves in doubt what Accept would. An item that is sent again keeps that mark, unless evidence has shown that
-// the destination lacks its identifier.
+// recoverSQL marks an accepted item as in doubt (see package lostcommits) in the cases in which Accept would. An item
+// that becomes pending gets that mark too, unless evidence has shown that the destination doesn't have its identifier.
 var recoverSQL = `
 WITH named AS MATERIALIZED (
     SELECT o.id, s.token, s.state, s.reason, s.anew, s.basis, o.inserted_at,
@@ -172,11 +175,12 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $6, 'recover', id, 'uncertain', state, reason, late AND state = 'pending', basis FROM changed
 RETURNING item_id`
 
-// Recover settles an uncertain item as a person has decided (T8): RecoverAccept, RecoverRetry or RecoverReject. ref has
-// the token that the person saw.
+// Recover resolves an uncertain item as an operator has decided (T8): event is RecoverAccept, RecoverRetry or
+// RecoverReject. ref has the token that the operator saw.
 //
-// RecoverRetry resets attempts and horizon. If the item did arrive, and the provider has forgotten its identifier, it
-// is billed twice: so only a person who accepts that may do it. RecoverAll can keep the horizon.
+// RecoverRetry resets the attempt count and restarts the horizon. If the item did arrive, and the provider has
+// forgotten its identifier, the item is billed twice. So use it only if the operator accepts that risk. RecoverAll can
+// retry an item without restarting its horizon.
 //
 // Errors: *TransitionError for another event; *StateMismatchError if the item has changed; ErrNotFound.
 func (s *Store) Recover(ctx context.Context, ref Ref, event Event, by Operator) error {
@@ -189,16 +193,17 @@ func (s *Store) Recover(ctx context.Context, ref Ref, event Event, by Operator) 
 		[]bool{true}, []string{new(Recovery).basis()})
 }
 
-// Recovery is the evidence about an uncertain item, under its latest claim. Identity is needed too, since this copy of
-// the database may never have claimed the item.
+// Recovery says what becomes of an uncertain item, and on what evidence. Ref is the item's latest claim. Identity is
+// needed too: if this copy of the database never claimed the item, the token doesn't tell it from another item with the
+// same id.
 type Recovery struct {
 	Ref
 	Identity [32]byte
 	To       State  // Accepted, Pending or Rejected
-	Why      string // the evidence, or RiskAccepted; "" if there is only the person's word
+	Why      string // the evidence, or RiskAccepted; "" if the operator gives no evidence
 }
 
-// RiskAccepted takes the place of evidence, if a person sends an item again although that may bill it twice.
+// RiskAccepted is the Recovery.Why of an item that an operator sends again although that may bill it twice.
 const RiskAccepted = "none, and it may be billed twice"
 
 // basis returns the value of weir.operations.basis.
@@ -212,11 +217,11 @@ func (r *Recovery) basis() string {
 	return "evidence"
 }
 
-// RecoverAll settles uncertain items, each by its own evidence (T8). It returns the ids that it changed. Items that
-// have changed since stay as they are.
+// RecoverAll resolves uncertain items, each by its own evidence (T8). It returns the ids that it changed, and skips
+// items that have changed since they were read.
 //
-// An item that becomes pending gets new attempts. Its horizon begins anew only if it has a Why: a person's word may be
-// wrong, and then the old horizon keeps the item from being billed twice.
+// An item that becomes pending gets its attempt count reset. Its horizon restarts only if Why is set. An operator
+// without evidence may be wrong, and then the old horizon keeps the item from being billed twice.
 func (s *Store) RecoverAll(ctx context.Context, settles []Recovery, by Operator) ([]int64, error) {
 	if err := by.Validate(); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
@@ -234,7 +239,8 @@ func (s *Store) RecoverAll(ctx context.Context, settles []Recovery, by Operator)
 		column(settles, func(r *Recovery) bool { return r.Why != "" }), column(settles, (*Recovery).basis))
 }
 
-// operate runs a person's transition of one item. If it changes nothing, the error has the item's current state.
+// operate runs an operator's transition of one item. If the statement changes nothing, the error has the item's current
+// state.
 func (s *Store) operate(ctx context.Context, step string, by Operator, id int64, expected State, sql string, args ...any) error {
 	if err := by.Validate(); err != nil {
 		return fmt.Errorf("%s item %d: %w", step, id, err)

@@ -4,15 +4,18 @@ import (
 	"encoding/json"
 )
 
-// Stripe takes events by two routes, single calls and a stream of batches. Nothing says that one recognises the other's
-// identifiers. So AN ITEM'S FIRST CLAIM STORES ITS ROUTE, AND EVERY REPEAT TAKES THAT ROUTE. Only two things free it again:
-// the sums clear the item (T13), or it was meant for the stream, and is handed back or quarantined before any attempt
-// (T3, T6).
+// Stripe takes events by two routes: single API calls, and batches sent to its meter event stream. Stripe doesn't
+// promise to recognise a duplicate that arrives by the other route. So AN ITEM'S FIRST CLAIM STORES ITS ROUTE, AND
+// EVERY RETRY TAKES THE SAME ROUTE. The stored route is erased in only two cases:
 //
-// A lost history may have chosen a route for an item that has none here, or freed one whose first claim is unsettled here.
-// The next claim leaves either without a route, and Age.LostRoute says what becomes of it.
+//   - The provider's sums clear the item (T13).
+//   - The item was meant for the stream, but is released or quarantined before any attempt (T3, T6).
+//
+// After a failover that lost commits, the stored route may be wrong. A lost commit may have chosen a route for an item
+// that has none here, or erased the route of an item whose first claim is still unsettled here. The next claim leaves
+// both kinds of items without a route, and Age.LostRoute says what happens to them.
 
-// Route is the way by which an item goes to its provider.
+// Route says by which of the provider's endpoints an item is sent.
 type Route uint8
 
 // The routes.
@@ -22,7 +25,7 @@ const (
 	Streamed                // a batch, which the provider validates later
 )
 
-// RouteOf returns the route that the column streamed has.
+// RouteOf converts a value of the column weir.deliveries.streamed to a Route.
 func RouteOf(streamed *bool) Route {
 	switch {
 	case streamed == nil:
@@ -35,22 +38,25 @@ func RouteOf(streamed *bool) Route {
 
 // Routing says which route a claim gives to items that have none.
 type Routing struct {
-	// Usual is their route, unless they overflow. With NoRoute, the claim stores none.
+	// Usual is the route of items that don't overflow to the stream. With NoRoute, the claim stores no route.
 	Usual Route
-	// MayOverflow says that relays with these settings may overflow, so a lost history may have.
+	// MayOverflow says that relays with these settings may send items through the stream. So they may also have done so
+	// in commits that a failover has lost.
 	MayOverflow bool
-	// Overflow, unless it is nil, lets Claim choose the route of each item. The lane must have no order.
+	// Overflow, unless it is nil, lets Claim choose the route for each item. The lane must be unordered.
 	Overflow *Overflow
 }
 
-// Overflow has a claim give the stream to items that would wait for a single call. The claim leaves out those that would
-// wait, and can't take the stream. Due then shows only those.
+// Overflow makes a claim route items to the stream if they would otherwise have to wait for a single call. Items that
+// would have to wait, but can't use the stream, aren't claimed. With Overflow set, Due shows only items that can't use
+// the stream.
 type Overflow struct {
 	// Calls is how many single calls can begin now.
 	Calls int
-	// Busy has the customer and the meter of each call in flight, with a space between them.
+	// Busy has an entry "customer meter" for each call in flight.
 	Busy []string
-	// Meters has the meter for each name whose items may overflow: a meter's own, or "feature " and a feature's.
+	// Meters says which items may use the stream. It maps a meter's name, or "feature " and a feature's name, to the
+	// meter.
 	Meters map[string]string
 }
 
@@ -66,7 +72,7 @@ func (r *Routing) apply(v *variant, home Home, parameters []parameter) []paramet
 		parameters = append(parameters, parameter{"lost_until", home.LostUntil})
 	}
 	if o := r.Overflow; o != nil {
-		meters, _ := json.Marshal(o.Meters) // names can't fail
+		meters, _ := json.Marshal(o.Meters) // encoding strings can't fail
 		busy := append([]string{}, o.Busy...)
 		parameters = append(parameters, parameter{"calls", o.Calls}, parameter{"busy", busy}, parameter{"meters", string(meters)})
 	}

@@ -9,18 +9,20 @@ import (
 	"github.com/weir-relay/weir/internal/base/sanitize"
 )
 
-// To settle an item is to write the outcome of its delivery (T2 to T6). All these statements end with the same fence:
-// the row still has the token of the claim, and is still leased. Otherwise the item was claimed again or settled since,
-// and stays as it is. So do all items if the database has moved to another history since the claim: there, a late
-// outcome could look current. The statements are sql/accept.sql and sql/settle.sql.
+// To settle an item is to save the outcome of its delivery (T2 to T6). All these statements end with the same fence:
+// the row must still be leased, with the claim's token. Otherwise the item has been claimed again or settled since, and
+// the statement leaves it alone. The fence also checks that the database is still in the claim's history (see Home),
+// because after a failover or a restore an outdated token could look current. The statements are in sql/accept.sql and
+// sql/settle.sql.
 
 // Acceptance is an item that the provider took, under the claim Ref.
 type Acceptance struct {
 	Ref
-	ProviderRef string // the provider's name for it, or ""; cut to one line of 255 characters
+	ProviderRef string // the provider's own id for the item, or ""; cut to one line of 255 characters
 	// Duplicate reports that the provider already had the item. provider_ref then begins with the word duplicate.
 	Duplicate bool
-	// New reports that the provider has said that it didn't. Otherwise the item may be in doubt: see lostcommits.SQL.
+	// New reports that the provider has said that it didn't have the item before. Without that, a failover may leave
+	// the item in doubt: see lostcommits.SQL.
 	New bool
 }
 
@@ -49,7 +51,7 @@ func (s *Store) Accept(ctx context.Context, settles []Acceptance) ([]int64, erro
 	return s.changed(ctx, "accept", sql, args...)
 }
 
-// newIDs returns the items that the provider has said it didn't have.
+// newIDs returns the ids of the acceptances that are New.
 func newIDs(settles []Acceptance) []int64 {
 	ids := []int64{}
 	for _, a := range settles {
@@ -66,8 +68,8 @@ type Postponement struct {
 	Cause
 	Delay time.Duration // until it is due again
 	Cost  Cost          // whether the attempt counts
-	First bool          // Item.FirstAttempt: with Unsent, the horizon is undone too
-	Wait  Wait          // why it waits, if that is on purpose
+	First bool          // Item.FirstAttempt; if Cost is Unsent, first_attempt_at is reset too
+	Wait  Wait          // set if the item waits on purpose, rather than after a failure
 }
 
 // Postponed is an item and the state that Retry gave it.
@@ -152,7 +154,7 @@ func (s *Store) Quarantine(ctx context.Context, settles []Hold) ([]int64, error)
 	return s.changed(ctx, "quarantine", sql, args...)
 }
 
-// Overtaken returns how many of the claims are over because their items were claimed again.
+// Overtaken returns how many of the claims are no longer valid because their items were claimed again.
 func (s *Store) Overtaken(ctx context.Context, claims []Ref) (n int, err error) {
 	_, ids, tokens := refs(claims)
 	return fetch.Value[int](ctx, s.db, "count late outcomes", `
@@ -170,15 +172,16 @@ SELECT d.id, d.lease_token
    AND d.state = 'leased'
    AND ` + atHome("$3")
 
-// Standing returns those of the claims that are still valid. After a settle, these are the items that it has skipped.
+// Standing returns those of the claims that are still valid. After a statement that should have settled them, these are
+// the items that it skipped.
 func (s *Store) Standing(ctx context.Context, claims []Ref) (map[Ref]bool, error) {
 	_, ids, tokens := refs(claims)
 	valid, err := fetch.Structs[Ref](ctx, s.db, "find unsettled items", standingSQL, ids, tokens, s.home.History)
 	return setOf(valid), err
 }
 
-// Renew makes the leases of the claims end so long from now (T15). It is for items whose outcomes are known but can't be
-// written yet: the claims stay the same, and the items must not be sent again under them.
+// Renew makes the claims' leases expire at now + lease (T15). It is for items whose outcomes are known but can't be
+// saved yet. The tokens stay the same, and the caller must not send the items again under these claims.
 func (s *Store) Renew(ctx context.Context, claims []Ref, lease time.Duration) error {
 	_, ids, tokens := refs(claims)
 	sql, args := statement("renew", variant{}, []parameter{

@@ -9,29 +9,29 @@ import (
 // State is the state of an item.
 type State string
 
-// The states in life order. Each comment says who takes an item out of it, also after a crash.
+// The states, in the order of an item's life. Each comment says who moves an item out of the state, even after a crash.
 const (
-	// Pending: the item is due at next_attempt_at. A relay claims it, unless a person holds it first. If it is old (see
-	// Age), the provider's sums clear it first, or make it uncertain.
+	// Pending: the item is due at next_attempt_at. A relay claims it, unless an operator holds it first. An old item
+	// (see Age) is first checked against the provider's sums, which either clear it for sending or make it uncertain.
 	Pending State = "pending"
-	// Leased: a relay has claimed the item until lease_expires_at. That relay settles it; after the lease has expired,
-	// the next relay to claim it does.
+	// Leased: a relay has claimed the item until lease_expires_at, and will save the outcome. If the lease expires
+	// first, the next relay that claims the item does so.
 	Leased State = "leased"
-	// Accepted: the provider took the item. The reconciler confirms it, or a later error report of the provider rejects
-	// it. A person may confirm one that is in doubt.
+	// Accepted: the provider took the item. The reconciler confirms it, or a later error report from the provider
+	// rejects it. If a failover has left the item in doubt (see package lostcommits), an operator may confirm it.
 	Accepted State = "accepted"
-	// Confirmed: the provider's records contain the item. Nobody takes it out.
+	// Confirmed: the provider's records contain the item. This state is final.
 	Confirmed State = "confirmed"
 	// Uncertain: the item may or may not have reached the provider, and a resend is no longer safe or no longer
-	// allowed. A person recovers it with evidence.
+	// allowed. An operator finds out what happened, and recovers the item.
 	Uncertain State = "uncertain"
-	// Rejected: the provider refused the item. Nobody takes it out; a person may mark it abandoned.
+	// Rejected: the provider refused the item. This state is final; an operator may mark the item as abandoned.
 	Rejected State = "rejected"
-	// Quarantined: the item must not be sent as it is. A person fixes the cause and requeues it, or abandons it.
+	// Quarantined: the item must not be sent as it is. An operator fixes the cause and requeues it, or abandons it.
 	Quarantined State = "quarantined"
 )
 
-// States lists all states in life order.
+// States lists all states, in the order of an item's life.
 var States = [...]State{Pending, Leased, Accepted, Confirmed, Uncertain, Rejected, Quarantined}
 
 // Index returns the position of s in States, or -1 if s isn't a state.
@@ -45,8 +45,8 @@ type Event string
 
 // The events, named by what happened.
 const (
-	Enqueue       Event = "enqueue"        // a producer commits an eligible item
-	Stage         Event = "stage"          // a producer commits an ineligible item
+	Enqueue       Event = "enqueue"        // a producer commits an item that can be sent
+	Stage         Event = "stage"          // a producer commits an item that starts in quarantine
 	Claim         Event = "claim"          // a relay takes it; from leased only after the lease has expired
 	Accept        Event = "accept"         // the provider took it
 	Retry         Event = "retry"          // another attempt follows later
@@ -55,23 +55,23 @@ const (
 	Quarantine    Event = "quarantine"     // the relay found that it can't be sent as it is
 	Confirm       Event = "confirm"        // the provider's records contain it
 	Report        Event = "report"         // the provider reports that it failed after it was accepted
-	RecoverAccept Event = "recover-accept" // a person has evidence that the provider took it
-	RecoverRetry  Event = "recover-retry"  // a person wants it sent again
-	RecoverReject Event = "recover-reject" // a person has evidence that the provider refused it
-	Requeue       Event = "requeue"        // a person has fixed the cause
-	Abandon       Event = "abandon"        // a person records that it will never be sent
-	Withhold      Event = "hold"           // a person keeps it back, or the schema does if it can't be sent
-	Renew         Event = "renew"          // the relay keeps its lease, since the database refuses the outcome
+	RecoverAccept Event = "recover-accept" // an operator has evidence that the provider took it
+	RecoverRetry  Event = "recover-retry"  // an operator wants it sent again
+	RecoverReject Event = "recover-reject" // an operator has evidence that the provider refused it
+	Requeue       Event = "requeue"        // an operator has fixed the cause
+	Abandon       Event = "abandon"        // an operator records that it will never be sent
+	Withhold      Event = "hold"           // an operator holds it, or the schema finds that it can't be sent
+	Renew         Event = "renew"          // the relay extends its lease, since it can't save the outcome yet
 	EndLease      Event = "end-lease"      // a relay ends the lease early, since nobody will write the outcome
-	Clear         Event = "clear"          // it is old, and the provider's sums lack it
+	Clear         Event = "clear"          // it is old, and the provider's sums show that it never arrived
 	Distrust      Event = "distrust"       // it is old, and the provider's sums contain it or can't tell
-	Hurry         Event = "hurry"          // a person, or the end of a hold, ends its wait
+	Hurry         Event = "hurry"          // an operator, or the end of a hold, makes it due now
 )
 
 // None is the state before Enqueue and Stage, when there is no row yet.
 const None State = ""
 
-// Transition is one row of the machine.
+// Transition is one row of Table.
 type Transition struct {
 	Row       string // T0 to T17
 	From      State
@@ -81,8 +81,8 @@ type Transition struct {
 	Stale     string // what a writer that came too late sees
 }
 
-// Table is the whole machine in life order. All other transitions are impossible: Next refuses them in Go, and a
-// trigger of the schema in SQL.
+// Table lists every transition, in the order of an item's life. All other transitions are impossible: Next refuses them
+// in Go, and a trigger refuses them in SQL.
 var Table = []Transition{
 	{"T0", None, Enqueue, Pending, "no item with this identity", "the existing id"},
 	{"T0q", None, Stage, Quarantined, "no item with this identity", "the existing id"},
@@ -109,7 +109,7 @@ var Table = []Transition{
 	{"T17", Pending, Hurry, Pending, "state", "its id is left out"},
 }
 
-// Next returns the state to which event leads from from. If there is no such transition, the error is a
+// Next returns the state that an item in the state from has after event. If there is no such transition, the error is a
 // *TransitionError.
 func Next(from State, event Event) (State, error) {
 	for _, t := range Table {

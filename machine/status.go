@@ -34,12 +34,12 @@ func (s *Store) statuses(ctx context.Context, step, sql string, args ...any) ([]
 	})
 }
 
-// SnapshotBounds returns which transactions may still hide rows. Every transaction that has written so far has an id
-// below next, and all those below xmin have ended. The log may show a change before its transaction is visible: with
-// synchronous replication, long before.
+// SnapshotBounds returns the range of transactions whose rows may still be invisible. Every transaction that has
+// written so far has an id below next, and all transactions below xmin have ended. A relay needs this because the WAL
+// can show a commit before the transaction is visible to queries: with synchronous replication, long before.
 //
-// The snapshot's own xmax can't serve as next. It is one above the highest id that has ended, and a transaction that
-// hasn't may have a higher one. So SnapshotBounds takes an id itself, which costs one small record in the log.
+// The snapshot's own xmax can't serve as next. It is one above the highest id that has ended, and a running transaction
+// may have a higher id. So SnapshotBounds allocates a transaction id itself, which costs one small WAL record.
 func (s *Store) SnapshotBounds(ctx context.Context) (xmin, next uint64, err error) {
 	err = fetch.Rows(ctx, s.db, "running transactions", `
 SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).One(&xmin, &next)
@@ -47,8 +47,8 @@ SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id
 }
 
 // NextDue returns up to limit open items, in the order in which they become due. A relay that has just started needs
-// them, since no change in the log will announce them. Items that have been due for longer than since are left out, as
-// are those that wait behind others in their line.
+// them, since no change in the WAL will announce them. It leaves out items that have been due for longer than since,
+// and items that wait behind others in their line.
 func (s *Store) NextDue(ctx context.Context, c Claimer, since time.Duration, limit int) ([]ItemStatus, error) {
 	if c.Heads == nil {
 		return s.nextDue(ctx, c, "next_due", since, limit)
@@ -78,7 +78,7 @@ func (s *Store) nextDue(ctx context.Context, c Claimer, part string, since time.
 	return s.statuses(ctx, "items due next", sql, args...)
 }
 
-// OthersTried reports whether any relay has sent one of the lane's oldest open items, other than those with these ids.
+// OthersTried reports whether any relay has attempted one of the lane's oldest open items, apart from the given ids.
 func (s *Store) OthersTried(ctx context.Context, c Claimer, ids []int64) (tried bool, err error) {
 	part := "others_tried"
 	if c.Heads != nil {
@@ -94,8 +94,8 @@ func (s *Store) OthersTried(ctx context.Context, c Claimer, ids []int64) (tried 
 	return tried, err
 }
 
-// Due calls show for each of the items that Claim would claim, in the same order, and changes nothing. Large payloads are
-// missing. The item is valid only during the call.
+// Due calls show for each of the items that Claim would claim, in the same order, and changes nothing. Large payloads
+// are left out. The item is valid only during the call of show.
 func (s *Store) Due(ctx context.Context, c Claimer, ids []int64, show func(*Item)) error {
 	return s.due(ctx, c, "show_due_by_id", show, parameter{"ids", ids})
 }

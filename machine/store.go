@@ -15,18 +15,18 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-// Store runs the machine's transitions. Each is one method and one statement, for many items at once. A method returns
-// the items that it changed; the others were stale. The statements compare all times with clock_timestamp(), so only
-// the database's clock decides.
+// Store runs the machine's transitions. Each transition is one method and one statement, for many items at once. A
+// method returns the items that it changed; it skips items that somebody else changed first. The statements compare all
+// times with clock_timestamp(), so only the database's clock decides.
 //
-// A Store keeps nothing on which its results depend, and is safe for concurrent use.
+// A Store holds only caches, on which its results don't depend. It is safe for concurrent use.
 type Store struct {
 	db        DB
 	policy    Policy
 	home      Home
 	step      func() int64     // returns by how much a claim raises lease_token
-	mappings  *sync.Map        // has each keptMapping; the copies of a store share it
-	bookmarks *sync.Map        // has the *bookmarkKeeper of each exporter; likewise
+	mappings  *sync.Map        // the set of keptMapping; shared by the copies of a store
+	bookmarks *sync.Map        // the *bookmarkKeeper of each exporter; shared too
 	starts    map[string]int64 // see From
 }
 
@@ -41,7 +41,7 @@ func NewStore(db DB, policy Policy) *Store {
 // Policy returns the policy that NewStore got.
 func (s *Store) Policy() Policy { return s.policy }
 
-// Within returns a store that repeats items only until the horizon after their first attempts, instead of the policy's.
+// Within returns a store that uses horizon instead of Policy.Horizon.
 func (s *Store) Within(horizon time.Duration) *Store {
 	other := *s
 	other.policy.Horizon = horizon
@@ -55,8 +55,8 @@ func (s *Store) on(db DB) *Store {
 	return &other
 }
 
-// refs returns a copy of settles in the order of their ids, and their claims as the two arrays that the statements
-// unnest. Since all statements lock rows in this order, they can't deadlock.
+// refs returns a copy of settles that is sorted by id, and their ids and tokens as the two arrays that the statements
+// unnest. Since all statements lock rows in id order, they can't deadlock.
 func refs[T interface{ claim() Ref }](settles []T) (sorted []T, ids, tokens []int64) {
 	sorted = slices.Clone(settles)
 	slices.SortFunc(sorted, func(a, b T) int { return cmp.Compare(a.claim().ID, b.claim().ID) })
@@ -65,7 +65,7 @@ func refs[T interface{ claim() Ref }](settles []T) (sorted []T, ids, tokens []in
 	return sorted, ids, tokens
 }
 
-// column returns one value of each settle, as the array of a parameter.
+// column returns one value from each element of settles, to be passed as an array parameter.
 func column[T, V any](settles []T, value func(*T) V) []V {
 	out := make([]V, len(settles))
 	for i := range settles {
@@ -100,39 +100,44 @@ func (d *secondsColumn) ScanFloat64(seconds pgtype.Float8) error {
 	return nil
 }
 
-// maxStep limits a step, so that a bigint has room for about 16 million claims of one item.
+// maxStep is the most by which a claim raises lease_token. A bigint then has room for about 16 million claims of one
+// item.
 const maxStep = 1 << 40
 
 // randomStep returns by how much a claim raises the lease_token of its items: from 1 to 2^40.
 //
-// A counter would not fence off claims from before a restore, or from before a failover that lost commits: there the
-// same ids and counts come again, for other items, and a late outcome would settle one of them. Two histories draw the
-// same random step once in a trillion times.
+// A plain counter would not fence off claims from before a restore, or from before a failover that lost commits.
+// Afterwards the same ids and counts are issued again, for other items, and a late outcome would settle the wrong item.
+// The chance that two claims pick the same random step is one in a trillion.
 func randomStep() int64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails: it crashes the process instead
 	return int64(binary.BigEndian.Uint64(b[:])%maxStep) + 1
 }
 
-// SessionParameters returns the settings with which the server plans the store's statements. All statements find their
-// rows by index. Planning each time would cost as much as running, so the plans are generic. And a plan from the time
-// when the tables were small must still be right after they have grown, so the planner may only choose indexes.
+// SessionParameters returns the session settings that the store's statements need, mostly for the planner. All
+// statements find their rows by index. Planning each execution would cost as much as running it, so the plans are
+// generic. A generic plan that was made while the tables were small must still be good after they have grown, so the
+// planner may only choose index scans.
 //
-// Page costs are zero and index entries expensive, so the planner picks the plan that reads the fewest rows. With the
-// usual costs the primary key looks cheaper than the index of the open items while most items are open, and a sweep
-// would read all settled items later.
+// Pages cost nothing and index entries are expensive, so the planner picks the plan that reads the fewest rows. With
+// the default costs, the primary key looks cheaper than the index of open items while most items are open. A sweep
+// would keep that plan, and later read all settled items.
 //
-// No setting helps where the statistics show an empty table or index, since all plans then cost the same. So each
-// statement is written to have only one plan. TestReadsDontDependOnStatistics checks the result.
+// No setting helps if the statistics show an empty table or index, since all plans then cost the same. So each
+// statement follows these rules, which leave it only one possible plan. TestReadsDontDependOnStatistics checks the
+// result.
 //
-//   - Join by d.id = ANY (ARRAY[s.id]), or by a LATERAL subquery with LIMIT 1. A plain = allows a scan of the whole table.
-//   - Read a lane's open items by exporter BETWEEN $1 AND $1 ORDER BY exporter, id. With =, the primary key has that order too.
+//   - Join by d.id = ANY (ARRAY[s.id]), or by a LATERAL subquery with LIMIT 1. A plain = allows a scan of the whole
+//     table.
+//   - Read a lane's open items by exporter BETWEEN $1 AND $1 ORDER BY exporter, id. With =, the planner could get that
+//     order from the primary key too.
 //   - Take the first row by ORDER BY and LIMIT 1. min and max may read all rows.
-//   - Where rows are found by their ids, don't mention open or attention, which would admit their indexes. Where they
-//     are found by another column, sort them by id + 0, which the primary key can't supply.
-//   - Where two partial indexes fit, see through_line_index in sql/order.sql.
+//   - When finding rows by id, don't mention the columns open or attention, or the planner could use their partial
+//     indexes. When finding rows by another column, sort them by id + 0, an order that the primary key can't supply.
+//   - If two partial indexes fit, see through_line_index in sql/order.sql.
 //
-// With these settings the server also ends the transaction of a relay that is frozen.
+// The settings also include timeouts, so that the server ends the transaction of a relay that is frozen.
 func SessionParameters() map[string]string {
 	settings := map[string]string{
 		// One locked row must not delay the others for long.
@@ -147,7 +152,7 @@ func SessionParameters() map[string]string {
 		"seq_page_cost":        "0",
 		"random_page_cost":     "0",
 		"cpu_index_tuple_cost": "1",
-		// With these costs the server would compile every plan, which takes half a second.
+		// With these costs the server would JIT-compile every plan, which takes half a second.
 		"jit": "off",
 	}
 	return connect.LimitWait(settings, connect.BriefWait)

@@ -8,29 +8,29 @@ import (
 	"github.com/weir-relay/weir/internal/base/server"
 )
 
-// Survey is what a relay regularly reads from the database, with one statement.
+// Survey has the health figures that a relay regularly reads from the database, with one statement.
 type Survey struct {
 	Ahead    time.Duration // the database's clock minus this machine's; the error is at most half of the query's duration
-	Waits    time.Duration // for how long commits have waited for a synchronous standby
-	Standbys string
-	Staged   bool // new items get their row in weir.deliveries
-	// HalfSent names the waits of relays' sessions in the middle of a request or of its result.
+	Waits    time.Duration // how long commits have been waiting for a synchronous standby
+	Standbys string        // synchronous_standby_names
+	Staged   bool          // the trigger is on that gives each new item its row in weir.deliveries
+	// HalfSent lists the wait events of relays' sessions that are stuck in the middle of a request or of its result.
 	HalfSent []string
 	// Oldest is the age of the oldest open item of each exporter that has any.
 	Oldest map[string]time.Duration
-	// First is the id of that item.
+	// First is the id of the oldest open item of each exporter that has any.
 	First map[string]int64
 	// OpenFrom has for each exporter an id below which it has no open item.
 	OpenFrom map[string]int64
-	// Attention is how many items of each exporter wait for a person, by state: uncertain, rejected or quarantined, and
-	// not abandoned. Only the latest 10,000 of each exporter count.
+	// Attention is how many items of each exporter wait for an operator, by state: uncertain, rejected or quarantined,
+	// and not abandoned. Only the latest 10,000 of each exporter are counted.
 	Attention map[string]map[State]int64
 }
 
 // attentionMost limits what Survey counts for one exporter. If there are more, the exact number doesn't matter.
 const attentionMost = 10000
 
-// surveySQL takes the SQL of lanesFrom.
+// surveySQL returns the statement of Survey. lanes is the SQL that lanesFrom returns.
 func surveySQL(lanes string) string {
 	return `
 SELECT clock_timestamp(), ` + server.WaitsSQL + `, current_setting('synchronous_standby_names'), ` + server.StagedSQL + `,
@@ -46,7 +46,7 @@ SELECT clock_timestamp(), ` + server.WaitsSQL + `, current_setting('synchronous_
          FROM (SELECT d.state FROM weir.deliveries d WHERE d.attention AND d.exporter = e.name ORDER BY d.id DESC LIMIT $2) d) a`
 }
 
-// Survey reads what concerns the exporters, of which there must be at least one.
+// Survey reads the figures for the given exporters, of which there must be at least one.
 func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) {
 	v := Survey{Oldest: map[string]time.Duration{}, First: map[string]int64{}, Attention: map[string]map[State]int64{}}
 	v.OpenFrom = map[string]int64{}

@@ -10,33 +10,33 @@ import (
 	"sync"
 )
 
-// The claims and settles are templates in the folder sql. Begin with claim.sql and accept.sql, which run in psql as they
-// stand. A template has three things besides SQL:
+// The statements that claim and settle items are templates in the folder sql. Read claim.sql and accept.sql first: they
+// run in psql unchanged. A template consists of named parts, and adds three things to SQL:
 //
-//	:name                     a parameter of the statement, or else the part with that name
-//	-- part: name             begins a part, which ends where the next one begins
-//	-- part: name when gaps   begins the text that the part has instead, if the variant meets that condition
+//	:name                     a parameter of the statement; if there is no such parameter, the part with that name
+//	-- part: name             begins a part, which ends where the next part begins
+//	-- part: name when gaps   begins another text for that part, used if the variant meets the condition "gaps"
 //
-// A part is empty if it only has texts for conditions that aren't met. A whole file is a part too, under the file's name.
-// Comments and psql's \set lines don't reach Postgres.
+// A part expands to nothing if all its texts have conditions and none is met. A whole file is a part too, named like
+// the file. Comments and psql's \set lines aren't sent to Postgres.
 //
 //go:embed sql/*.sql
 var templateFiles embed.FS
 
-// variant selects the texts of the parts. The zero variant is the plain statement.
+// variant has the conditions that select among the texts of each part. The zero variant gives the plain statement.
 type variant struct {
 	order      Order
 	gaps       bool // the database's history has gaps: Home.Gaps
-	lost       bool // it may have lost commits: Home.Lost
+	lost       bool // the database may have lost commits: Home.Lost
 	others     bool // other relays can send other items: Claimer.Others
-	mapping    bool // the claim notes a Mapping
+	mapping    bool // the claim stores the id of a Mapping
 	bills      bool // Claimer.Bills
 	bookmark   bool // searches begin at a bookmark
 	routes     bool // the claim stores a Route
-	lostRoutes bool // a lost history may have chosen routes
+	lostRoutes bool // lost commits may have chosen routes: see route.go
 	overflow   bool // Routing.Overflow
 	enqueued   bool // the claim takes what the statement before it has enqueued
-	rest       bool // a scan by lines leaves out the items below Claimer.HeadsEnd
+	rest       bool // a scan of a PerKey or PerSource lane starts at Claimer.HeadsEnd
 }
 
 // meets reports whether the variant meets a condition that follows "when" in a template.
@@ -84,17 +84,18 @@ type statementKey struct {
 	variant variant
 }
 
-// statementText is the SQL of a statement, and the places of the parameters that it uses among all that it is given.
+// statementText is an expanded statement. used has, for $1, $2 and so on, the index in the caller's list of parameters.
 type statementText struct {
 	sql  string
 	used []int
 }
 
-// statementTexts has the statementText of each statementKey that has been used.
+// statementTexts caches the statementText of each statementKey.
 var statementTexts sync.Map
 
-// statement returns the SQL of a part, and the arguments for it. The parameters that it uses become $1, $2 and so on.
-// Their names and their order must be the same in all calls with the same part and variant.
+// statement returns the SQL of a part, and its arguments. The parameters that the SQL uses become $1, $2 and so on, and
+// the others are dropped. All calls with the same part and variant must pass the same parameter names in the same
+// order.
 func statement(part string, v variant, parameters []parameter) (sql string, args []any) {
 	key := statementKey{part: part, variant: v}
 	stored, known := statementTexts.Load(key)
@@ -128,7 +129,8 @@ var (
 	endOfLine     = regexp.MustCompile(`\s*\n`)
 )
 
-// expand returns the SQL of a part. values has the SQL of its parameters.
+// expand returns the SQL of a part, with the parts that it names filled in. values has the SQL to put in for each
+// parameter.
 func expand(name string, v variant, values map[string]string) string {
 	p, exists := templateParts[name]
 	if !exists {
@@ -146,7 +148,7 @@ func expand(name string, v variant, values map[string]string) string {
 		}
 		return ""
 	})
-	sql = endOfLine.ReplaceAllString(sql, "\n") // without the lines that have become empty
+	sql = endOfLine.ReplaceAllString(sql, "\n") // removes the lines that have become empty
 	return strings.Trim(sql, " \n;")
 }
 

@@ -18,7 +18,7 @@ UPDATE weir.deliveries d
        provider_ref = :provider_ref,
        last_error = NULL,
        open = false,
-       -- Skips the triggers that check an update.
+       -- Flipping fast_path skips the triggers that check an update.
        fast_path = d.fast_path <> (current_setting('weir.always_check', true) IS DISTINCT FROM 'on')
   FROM unnest(:ids::bigint[], :tokens::bigint[], :provider_refs::text[]) AS s (id, token, provider_ref)
  WHERE d.id = ANY (ARRAY[s.id]) -- d.id = s.id, in a form that allows only one plan

@@ -1,16 +1,18 @@
--- The parts with which a statement begins its search at the lane's bookmark, and the statements that keep the bookmark.
--- bookmark.go explains it. :epoch and :floor are its fields, and the parameters :head_… have its heads in id order.
+-- The parts that make a statement start its search at the lane's bookmark, and the statements that maintain the
+-- bookmark. bookmark.go explains what a bookmark is. :epoch and :floor are its fields, and the array parameters :head_…
+-- describe its heads, in id order.
 
 -- part: bookmark_holds
--- The fence of a bookmark. Postgres evaluates it once, after the statement has taken its snapshot.
+-- True if the bookmark is still valid. Postgres evaluates it once, after the statement has taken its snapshot.
 (SELECT weir.item_epoch() = :epoch)
 
 -- part: start_of_lane
--- No open item of the lane has a lower id.
+-- An id below which the lane has no open item.
 CASE WHEN :bookmark_holds THEN coalesce((:head_ids::bigint[])[1], :floor) ELSE 0 END
 
 -- part: start_of_line
--- The same for the line of c, if the bookmark holds. Lines with the same hash get the lowest of their heads.
+-- An id below which the line of item c has no open item, provided that the bookmark is valid. If several lines have the
+-- same hash, they all get the lowest of their heads.
 coalesce((:head_ids::bigint[])[array_position(:head_lines::bigint[], :line_hash)], :floor)
 
 -- part: line_hash
@@ -41,7 +43,8 @@ AND e.id >= :start_of_lane
 AND e.id >= CASE WHEN :bookmark_holds THEN :start_of_line ELSE 0 END
 
 -- part: back_to_start_of_line when bookmark
--- An item below the start of its line came in past weir's triggers, and so may others.
+-- If c itself is below the start of its line, it was written while weir's triggers were off. Other items may have been
+-- too, so the search then covers the whole line.
 AND e.id >= CASE WHEN :bookmark_holds AND c.id >= :start_of_line THEN :start_of_line ELSE 0 END
 
 -- part: in_lane
@@ -69,7 +72,8 @@ AND e.id >= :heads_end
 :heads_end::bigint - 1
 
 -- part: behind_no_head when rest
--- The first item that a scan of the rest finds in a line may wait for one below :heads_end.
+-- A scan that starts at :heads_end doesn't see earlier items, so the first item that it finds in a line may not be the
+-- head.
 :first_in_line
 
 -- part: scan_after
@@ -85,8 +89,8 @@ greatest(:after, :before_lane)
 greatest(:from, :start_of_lane)
 
 -- part: open_from_bookmark
--- The first open item of each of the bookmark's lines, and up to :limit open items from its floor on. The result is
--- empty if the bookmark doesn't hold, and otherwise has a row with the id 0 too.
+-- The first open item of each of the bookmark's lines, and up to :limit open items from its floor on. If the bookmark
+-- is no longer valid, the result is empty. Otherwise it begins with an extra row that has the id 0.
 SELECT c.id, :in_a_line, coalesce(c.source, ''), coalesce(c.order_key, ''), coalesce(:line_hash, 0)
   FROM (SELECT 0 AS id, '' AS source, '' AS order_key
          UNION ALL
@@ -119,7 +123,8 @@ SELECT c.id, :in_a_line, coalesce(c.source, ''), coalesce(c.order_key, ''), coal
   ORDER BY e.id LIMIT 1)
 
 -- part: bookmark_is_right
--- It reads all that the bookmark spares the other statements.
+-- True if the bookmark is valid and hides no open item. This is slow: it reads everything that the bookmark lets other
+-- statements skip.
 SELECT :bookmark_holds AND NOT EXISTS (
        SELECT FROM (SELECT e.id, e.source, e.order_key
                       FROM weir.deliveries e

@@ -1,4 +1,5 @@
--- The claim (T1) leases those of the given items that are due to one relay, and returns what it needs to send them.
+-- The claim (T1). Of the given items, it leases those that are due to one relay, and returns what the relay needs to
+-- send them.
 --
 -- As it stands, this file is the claim of an unordered lane. To try it, paste it into psql between BEGIN and ROLLBACK.
 -- These are examples of its parameters:
@@ -15,17 +16,17 @@
 \set runs ''
 \set locked_items due
 \set follows ''
--- These only if relays have different settings, or the lane maps features to meters (scope.sql):
+-- These only matter if relays have different settings, or if the lane maps features to meters (scope.sql):
 \set not_for_others ''
 \set note_mapping ''
--- These only in a lane to Stripe, which has two routes (route.sql):
+-- These only matter in a lane to Stripe, which has two routes (route.sql):
 \set note_route ''
 \set routes ''
--- This one only in a lane that bills, whose old items are packed (scope.sql):
+-- This one only matters in a lane to a billing provider, whose finished items get packed (scope.sql):
 \set repeats_packed ''
--- This one only if the transaction has enqueued the items itself (enqueued.sql):
+-- This one only matters if the transaction has enqueued the items itself (enqueued.sql):
 \set wanted_ids :ids
--- And this one only after a failover or a restore (history.sql):
+-- This one only matters after a failover or a restore (history.sql):
 \set unseen_attempt NULL::timestamptz
 
 -- part: due_by_id
@@ -54,12 +55,13 @@ UPDATE weir.deliveries d
        :note_route
        lease_expires_at = clock_timestamp() + :lease_seconds * interval '1 second',
        lease_token = d.lease_token + :token_step,
-       -- Skips the triggers that check an update. They have to run for an expired lease, since they record its takeover.
+       -- Flipping fast_path skips the triggers that check an update. For an expired lease they have to run, since they
+       -- record the takeover in weir.attempts.
        fast_path = d.fast_path <> (d.state = 'pending' AND current_setting('weir.always_check', true) IS DISTINCT FROM 'on')
   FROM :locked_items
   JOIN weir.outbox o ON o.id = ANY (ARRAY[due.id]) -- o.id = due.id, in a form that allows only one plan
  WHERE d.id = ANY (ARRAY[due.id])
-   -- The fence repeats that the item is due.
+   -- The fence: check again that the item is due.
    AND (d.state = 'pending' AND d.next_attempt_at <= clock_timestamp()
         OR d.state = 'leased' AND d.lease_expires_at < clock_timestamp())
 RETURNING d.id, d.lease_token, d.attempts,

@@ -1,9 +1,9 @@
--- Ends the leases of an owner early (T16), since nobody will write their outcomes: the owner has died, or never learnt
--- of its claim. Only lease_expires_at changes, so the next claim finds an expired lease like any other, and treats the
--- item as one that may have been sent. Until that claim, the owner's token is still good.
+-- Ends one owner's leases early (T16), since nobody will save their outcomes: the owner has died, or never got the
+-- result of its claim. Only lease_expires_at changes, so the next claim finds an ordinary expired lease, and treats the
+-- item as possibly sent. Until that claim, the owner's token is still valid.
 --
--- No index has the leased items, so this reads all open items of the exporter. The array keeps Postgres from reading the
--- settled ones too, by the primary key.
+-- There is no index of leased items, so this reads all open items of the exporter. Comparing exporter with an array
+-- keeps Postgres from using the primary key, which would read the settled items too.
 
 -- part: end_leases
 UPDATE weir.deliveries d
@@ -25,7 +25,8 @@ UPDATE weir.deliveries d
 RETURNING d.id
 
 -- part: early_end
--- An item that loses one lease after the other may be what kills the relays, or be claimed together with that. Its wait
--- doubles, from a second at the fifth attempt to the whole lease, so a crash loop doesn't use up its attempts at once.
+-- The new end of the lease. An item whose leases keep expiring may be what crashes the relays, or may be claimed
+-- together with such an item. So its delay is at least a second at the fifth attempt, and doubles with each further
+-- one, up to the whole lease. That keeps a crash loop from using up the item's attempts at once.
 clock_timestamp() + interval '1 second' * greatest(
     :delay_seconds::float8, CASE WHEN d.from_state = 'leased' AND d.attempts >= 5 THEN 2 ^ least(d.attempts - 5, 20) END)

@@ -1,13 +1,14 @@
--- The parts with which a claim takes the items that the statement before it has enqueued, in the same transaction. That
+-- The parts that make a claim take the items that the previous statement of the same transaction has enqueued. That
 -- statement leaves their ids in the setting weir.enqueued: see Store.ClaimEnqueued.
 
 -- part: wanted_ids
 :ids
 
 -- part: wanted_ids when enqueued
--- It takes all of the lane's items or none. The commit comes after the result, so the result must fit into the buffers of
--- the sockets. Otherwise a relay that freezes would keep the locks of the other statement. A row has 400 bytes besides
--- these texts, at most.
+-- The claim takes all of the lane's new items, or none if they are too many or too large. The server commits only after
+-- it has sent the result, so the result must fit into the socket buffers. Otherwise a relay that freezes would keep the
+-- transaction open, with the locks of the enqueuing statement. Apart from the texts measured here, a row has at most
+-- 400 bytes.
 (SELECT CASE WHEN count(*) <= :limit
               AND sum(400 + octet_length(concat(n.payload, n.tenant_key, n.subject_ref, n.destination_account, n.order_key,
                                                 n.source, n.traceparent))) <= 65536

@@ -15,7 +15,8 @@
 :show_due
 
 -- part: show_due
--- The columns from which an exporter makes an item's key. Large payloads are left out, since there may be many items.
+-- The columns from which an exporter computes an item's key. Large payloads are left out, since there may be many
+-- items.
 )
 SELECT o.id, o.exporter, o.tenant_key, o.subject_kind, o.subject_ref, o.destination_account, o.mode,
        o.mapping_version, o.identity, o.inserted_at, coalesce(o.order_key, ''), coalesce(o.source, ''),
@@ -33,7 +34,8 @@ SELECT c.id, c.state, :due_in, c.open AND NOT (true :first_in_line)
    AND c.exporter = :exporter
 
 -- part: others_tried
--- It reads only the oldest open items, since a million may wait. Those behind others in a run are leased, but not sent.
+-- Store.OthersTried. It reads only the oldest open items, since there may be a million. It considers only the first
+-- item of each line, because the later items of a run look attempted as soon as they are leased, before they are sent.
 SELECT EXISTS (
        SELECT FROM (SELECT c.*
                       FROM weir.deliveries c
@@ -55,7 +57,8 @@ SELECT EXISTS (
           AND c.id <> ALL (:ids::bigint[]))
 
 -- part: next_due
--- The ItemStatus of the items that become due next. The condition has a form that only the index of open items fits.
+-- The ItemStatus of the items that become due next. The condition is written so that only the index of open items fits
+-- it.
 SELECT c.id, state, :due_in, false
   FROM weir.deliveries c
  WHERE (exporter, id) >= (:exporter, :scan_from)
@@ -103,12 +106,12 @@ SELECT c.id, state, :due_in, false
  LIMIT :limit
 
 -- part: after
--- A statement without the parameter :after reads the heads of all lines.
+-- The default for statements without the parameter :after, so that they read the heads of all lines.
 0
 
 -- part: due_at
 CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END
 
 -- part: due_in
--- In seconds, and at most a year: a Duration can't hold every difference of timestamps, and certainly not infinity.
+-- In seconds, and at most a year, because a time.Duration can't hold every difference of timestamps, or infinity.
 extract(epoch FROM least(:due_at, clock_timestamp() + interval '1 year') - clock_timestamp())::float8

@@ -1,10 +1,10 @@
--- The parts with which an ordered lane keeps its order. A line is the open items that must be sent one after the other.
--- The parts that say where a search starts are in bookmark.sql.
+-- The parts that keep the order in an ordered lane. A line is a sequence of open items that must be sent one after the
+-- other, and its head is the first of them. The parts that say where a search starts are in bookmark.sql.
 
 -- part: first_in_line when per_key
--- The condition that the item c is the first in its line. An earlier open item keeps the others back, even if it isn't
--- due yet. The search goes backwards, since the index of a busy line begins with the entries of settled items until a
--- vacuum.
+-- The condition that the item c is the first in its line. An earlier open item blocks the later ones, even if it isn't
+-- due yet. The search goes backwards from c, because until the next vacuum, the index entries of a busy line begin with
+-- those of settled items.
        AND (c.order_key IS NULL OR (
             SELECT e.id FROM weir.deliveries e
              WHERE e.open
@@ -29,7 +29,8 @@
              ORDER BY e.id DESC LIMIT 1) IS NULL)
 
 -- part: first_in_line when stop_the_line
--- Items that their producer has quarantined (lease_token 0) were never in the line, nor were repeats of removed items.
+-- An item that waits for an operator blocks the lane. Two kinds don't, since they were never in the line: items that
+-- were quarantined before any claim (lease_token 0), and duplicates of removed items.
        AND c.id = :head_of_lane
        AND NOT EXISTS (
             SELECT FROM weir.deliveries e
@@ -39,8 +40,8 @@
                AND e.quarantine_reason IS DISTINCT FROM 'removed')
 
 -- part: head_of_lane
--- The item that a lane with stop_the_line sends next: the earliest open replacement, since that takes the place of an
--- item at which the line has stopped, or else the earliest open item.
+-- The item that a lane with stop_the_line sends next. That is the earliest open replacement, since it takes the place
+-- of the item that had blocked the lane. If there is no replacement, it is the earliest open item.
            (SELECT coalesce((SELECT p.item_id
                                FROM weir.operations p
                               WHERE p.item_id >= earliest.id AND p.action = 'replace' AND p.to_state = 'pending'
@@ -53,8 +54,8 @@
                      LIMIT 1) earliest)
 
 -- part: heads when per_key
--- The first items of all lines, in the order of the index, and then the items that are in no line. It begins after the
--- line of the item :after, or after that item itself if it is in no line.
+-- The CTE heads has the first item of each line, in the order of the index, and then the items that are in no line. It
+-- starts after the line of the item :after, or after that item itself if it is in no line.
 line (source, order_key, id) AS (
     SELECT coalesce(source, ''), coalesce(order_key, ''), NULL::bigint
       FROM (VALUES (1)) start LEFT JOIN weir.deliveries ON id = :after
@@ -111,7 +112,7 @@ line (source, id) AS (
 )
 
 -- part: successors when per_key
--- The earliest open item of each line that an item has left. :sources and :order_keys are those of the settled items.
+-- The new head of each line in which an item was just settled. :sources and :order_keys are those of the settled items.
 SELECT (SELECT e.id FROM weir.deliveries e
          WHERE e.open AND e.exporter = :exporter AND e.source = c.source AND e.order_key = c.order_key
            :from_start_of_line
@@ -134,11 +135,12 @@ SELECT :head_of_lane
  WHERE cardinality(:sources::text[]) + cardinality(:order_keys::text[]) > 0
 
 -- part: through_line_index when per_key
--- This condition is always true. It makes Postgres read e through the index of the lines, deliveries_order_idx.
+-- This condition is always true. Its only purpose is to make Postgres read e through deliveries_order_idx.
 --
--- After an ANALYZE while nothing was open, all indexes of open items look empty, and so equally cheap. But through
--- deliveries_open_idx, each line would cost a pass through the whole backlog. The condition begins with the predicate of
--- the right index, so Postgres leaves it out of a plan with that index. In any other plan it counts :costly for each row.
+-- If ANALYZE ran while no item was open, all indexes of open items look empty, and so equally cheap. But with
+-- deliveries_open_idx, each line would need a pass through the whole backlog. This condition begins with the predicate
+-- of the right index, so Postgres drops it from a plan that uses that index. In any other plan, Postgres adds the
+-- estimated cost of :costly for each row.
 (e.order_key IS NOT NULL OR e.source IS NOT NULL OR :costly)
 
 -- part: through_line_index when per_source
@@ -146,5 +148,5 @@ SELECT :head_of_lane
 (e.source <> '' OR :costly)
 
 -- part: costly
--- It is never evaluated. Only its estimated cost matters.
+-- A subquery that looks expensive to the planner. It never runs.
 (SELECT count(*) FROM generate_series(1, 10000) WHERE e.id > 0) < 0

@@ -8,14 +8,16 @@
 d.streamed
 
 -- part: stored_route when lost_routes
--- The lost history may have handed a first claim for the stream back, and then sent the item as a single call.
+-- In commits that were lost, a relay may have released this first claim for the stream unsent, and then sent the item
+-- as a single call. So the stored route is discarded.
 CASE WHEN NOT (d.streamed AND d.state = 'leased' AND d.attempts = 1 AND :route_may_be_lost) THEN d.streamed END
 
 -- part: new_route
 :chosen_route
 
 -- part: new_route when lost_routes
--- Such an item gets none, so that it is still known to be one if the relay dies before it has handed it back.
+-- An item that lost commits may have routed gets no route. So it is still recognised as such if the relay dies before
+-- releasing it.
 CASE WHEN NOT :route_may_be_lost THEN :chosen_route END
 
 -- part: chosen_route
@@ -25,14 +27,15 @@ CASE WHEN NOT :route_may_be_lost THEN :chosen_route END
 due.overflows
 
 -- part: stream_takes
--- Batches overtake each other, and Stripe documents only positive integers for them. Raw usage gathers instead.
+-- True if the item can go through Stripe's stream. Batches can overtake each other, and Stripe documents only positive
+-- integers for them. Windows of raw usage don't need the stream: while they wait, more usage is added up into one item.
 (o.subject_kind NOT IN ('window', 'adjustment') AND o.payload ->> 'value' ~ '^[1-9][0-9]*$' AND o.payload ->> 'original' IS NULL)
 
 -- part: route_may_be_lost
 false
 
 -- part: route_may_be_lost when lost_routes
--- As Age.LostRoute, but to the fraction of a second.
+-- The same test as Age.LostRoute, but exact to the fraction of a second.
 (:stream_takes AND least(coalesce(d.cleared_at, o.inserted_at),
                          CASE WHEN (d.cleared_at > o.inserted_at) IS NOT TRUE THEN :used_at + :fraction_of_used_at END)
                    < :lost_until::timestamptz) IS TRUE
@@ -49,8 +52,9 @@ coalesce(d.streamed,
          false)
 
 -- part: routes when overflow
--- The CTE due has locked the items. One of each customer and meter can have a single call, unless another is in flight, and
--- as long as there are calls left. Items that can't overflow get those first.
+-- Chooses the routes of the items that the CTE due has locked. For each pair of customer and meter, one item can get a
+-- single call, unless a call for that pair is in flight. At most :calls items get one, and items that can't use the
+-- stream come first. The remaining items go to the stream if they can, and otherwise aren't claimed.
 , turns AS MATERIALIZED (
     SELECT d.id, d.first_attempt_at, d.streamed, :may_overflow AS may_overflow,
            concat(o.payload ->> 'customer', ' ', coalesce(:meters::text::jsonb ->> :name_of_meter, :name_of_meter)) COLLATE "C" AS key
@@ -74,5 +78,5 @@ coalesce(d.streamed,
 routed due
 
 -- part: only_waiting when overflow
--- What a claim may have left out.
+-- Keeps only the items that can't use the stream, since a claim may have skipped those.
  WHERE NOT (SELECT :may_overflow FROM (SELECT due.*) d)

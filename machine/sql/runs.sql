@@ -1,10 +1,10 @@
--- The parts with which a claim takes a run: the first item of a line, and those that follow it without a gap.
+-- The parts that make a claim take a run: the first item of a line, and the items that follow it without a gap.
 
 -- part: runs when lines
--- The CTE due has locked the first items. This one reads the items behind each twice: all that are open, and those that
--- it can lock and claim. The run is the beginning that both lists have in common.
+-- The CTE due has locked the first item of each line. This CTE lists the items behind each of those twice: all that are
+-- open, and those that it can lock and claim. The run is the common prefix of the two lists.
 --
--- A run holds its line as a single item does: by its earliest open item, which is leased.
+-- A run blocks its line for other relays just as a single item does: the line's earliest open item is leased.
 , runs AS MATERIALIZED (
     SELECT id, first_attempt_at, 0::bigint AS follows FROM due
      UNION ALL

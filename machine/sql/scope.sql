@@ -1,8 +1,8 @@
 -- The parts of a claim that depend on the claimer's Scope.
 
 -- part: not_for_others when others
--- Leaves out an item c that only another relay can send. An item that no relay can send is claimed, and the exporter
--- says why it can't be sent.
+-- Skips an item c that only another relay can send. An item that no relay can send is claimed, so that the exporter can
+-- say why it can't be sent.
        AND (SELECT coalesce(bool_or(s.ours), true)
               FROM weir.outbox o, jsonb_to_recordset(:scopes::text::jsonb)
                    AS s (ours boolean, mode text, accounts text[], mappings text[], rules text)
@@ -13,9 +13,9 @@
                AND (s.rules IS NULL OR strpos(coalesce(c.last_error, ''), '#' || s.rules) = 0))
 
 -- part: note_mapping when mapping
--- The claim that begins an item's first attempt notes the claimer's Mapping.
+-- The claim for an item's first attempt stores the id of the claimer's Mapping.
        mapping_id = CASE WHEN d.first_attempt_at IS NULL THEN :mapping_id ELSE d.mapping_id END,
 
 -- part: repeats_packed when bills
--- An insert doesn't look among packed identities for usage that is new, so each claim does.
+-- Finds a packed item with the same identity. Each claim has to check this, because an insert of recent usage doesn't.
 (SELECT weir.repeat_reason(o.id, earlier.id) FROM weir.packed_entry(o.identity) earlier WHERE earlier.id <> o.id),

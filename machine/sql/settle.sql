@@ -1,8 +1,8 @@
--- The statements that write the other outcomes of a delivery. They end with the same fence as accept.sql.
+-- The statements that save all outcomes of a delivery except an acceptance. They end with the same fence as accept.sql.
 
 -- part: retry
--- T3, or T4 if :max_attempts or the horizon forbids another attempt. Before that comparison it undoes what doesn't
--- count: refund reduces the attempts, and undo takes back a first attempt that was never sent.
+-- T3, or T4 if :max_attempts or the horizon forbids another attempt. Attempts that don't count are undone before those
+-- limits are checked: refund (0 or 1) is subtracted from attempts, and undo erases a first attempt that was never sent.
 UPDATE weir.deliveries d
    SET state = CASE WHEN :attempts_exhausted OR :horizon_reached THEN 'uncertain' ELSE 'pending' END,
        from_state = 'leased',
@@ -32,11 +32,12 @@ d.attempts - s.refund >= :max_attempts
 
 -- part: horizon_reached
 NOT s.undo
-AND s.wait_key = '' -- such a wait may end at any time
+AND s.wait_key = '' -- a wait with a key can end at any time, so its delay means nothing
 AND clock_timestamp() + s.delay * interval '1 second' > d.first_attempt_at + :horizon_seconds * interval '1 second'
 
 -- part: doubt
--- T4. It keeps the time in next_attempt_at: the provider's records prove nothing until a while after the last attempt.
+-- T4. It stores the time of the last attempt in next_attempt_at, because the provider's records prove nothing until a
+-- while after that attempt.
 UPDATE weir.deliveries d
    SET state = 'uncertain',
        from_state = 'leased',
@@ -67,7 +68,7 @@ UPDATE weir.deliveries d
 RETURNING d.id
 
 -- part: quarantine
--- T6. It undoes the claim too: nothing was sent, so the attempt doesn't count, nor does the horizon begin.
+-- T6. It also undoes the claim: nothing was sent, so the attempt doesn't count, and doesn't start the horizon.
 UPDATE weir.deliveries d
    SET state = 'quarantined',
        from_state = 'leased',

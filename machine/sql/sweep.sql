@@ -1,4 +1,5 @@
--- A sweep is the claim of claim.sql, but finds its items itself: at most :limit, from the one after the item :after on.
+-- A sweep is the claim of claim.sql, except that it finds its items itself: at most :limit, starting behind the item
+-- :after.
 
 -- part: sweep
 :due_by_scan
@@ -9,7 +10,7 @@
 :lock_and_lease
 
 -- part: due_among_heads
--- :heads_left are those of Claimer.Heads that the sweep hasn't passed.
+-- :heads_left has the ids in Claimer.Heads that the sweep hasn't reached yet.
 WITH due AS MATERIALIZED (
     SELECT c.* FROM unnest(:heads_left::bigint[]) AS heads (id) CROSS JOIN LATERAL (
     :due_items
@@ -20,8 +21,8 @@ WITH due AS MATERIALIZED (
      LIMIT :limit
 
 -- part: due_by_scan
--- The lane and the id are compared as a pair, which only deliveries_open_idx can do. The primary key would lead through
--- all settled items.
+-- The lane and the id are compared as a pair, which only deliveries_open_idx supports. A scan of the primary key would
+-- read all settled items too.
 WITH due AS MATERIALIZED (
     :due_items
        AND (c.exporter, c.id) > (:exporter, :scan_after)
@@ -58,4 +59,5 @@ WITH RECURSIVE :heads, due AS MATERIALIZED (
             OR c.state = 'leased' AND c.lease_expires_at < clock_timestamp())
        AND :at_home
        AND NOT EXISTS (SELECT FROM weir.lane_controls p WHERE p.exporter = :exporter AND p.paused_at IS NOT NULL)
-       AND (SELECT true FROM weir.outbox o WHERE o.id = c.id LIMIT 1) -- or rows with nothing to send would fill the page
+       -- Skip deliveries without an outbox row. They can't be claimed, and would use up the limit of every sweep.
+       AND (SELECT true FROM weir.outbox o WHERE o.id = c.id LIMIT 1)
