@@ -30,29 +30,31 @@ type AuditResult struct {
 	Drift int64
 }
 
-// errNotStreaming reports that the counter didn't reach the audit's position, so there was nothing to compare with.
-// Test with errors.Is.
+// errNotStreaming reports that the counter didn't reach the audit's WAL position, so there was nothing to compare the
+// table's counts with. Test with errors.Is.
 var errNotStreaming = errors.New("checkpoint: audit: the stream didn't reach the audit's position: is this relay the one that streams?")
 
 // ErrInterrupted reports that the counter started over during an audit: the stream reconnected, the table was
 // truncated, or the audit took too long. Audit again. Test with errors.Is.
 var ErrInterrupted = errors.New("checkpoint: audit: the counter started over meanwhile: audit again")
 
-// Audit counts the table at one position in the log, waits until the stream has reached it, and compares. It corrects
-// the counter by the difference, which is the same at every later position.
+// Audit counts the table as of one WAL position, waits until the stream has reached that position, and compares the
+// result with the counter's counts. It adds the difference to the counter. That is right even if the stream has moved
+// on, since the difference is the same at every later position.
 //
-// url leads to the server itself, since the position and the snapshot come from a temporary slot. Creating it waits for
-// the transactions that are running; it is gone when Audit returns. A TRUNCATE that commits during the audit shows as
-// drift, since it empties the table for older snapshots too. The counts are right again once the stream has read it.
+// url must lead to the server itself, not to a pooler, since the position and the snapshot come from a temporary
+// replication slot. Creating that slot waits for all running transactions; the slot is gone when Audit returns. A
+// TRUNCATE that commits during the audit shows as drift, since it empties the table for older snapshots too. The counts
+// are right again once the stream has read the TRUNCATE.
 //
-// It fails if ctx ends first, with ErrInterrupted, or with an error of the database.
+// Audit fails if ctx ends first, if the counter starts over (ErrInterrupted), or if the database returns an error.
 func (c *Counter) Audit(ctx context.Context, url string) (AuditResult, error) {
 	return c.audit(ctx, url, false)
 }
 
-// AuditOpen is Audit for the pending and leased items, and reads no others. Every item passes through these states, so
-// a change that the stream misses or misreads usually shows in them. Counted has the counter's own counts of the other
-// states. It corrects nothing: if it finds drift, call Audit.
+// AuditOpen is a cheaper Audit that reads only the pending and leased items. Every item passes through these states, so
+// a change that the stream misses or misreads usually shows in their counts. For the other states, Counted repeats the
+// counter's own counts. AuditOpen corrects nothing: if it finds drift, call Audit.
 func (c *Counter) AuditOpen(ctx context.Context, url string) (AuditResult, error) {
 	return c.audit(ctx, url, true)
 }
@@ -101,17 +103,19 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 	}
 }
 
-// recount has the counts of the table at a position, and those of the counter once the stream has reached it.
+// recount has the table's counts at a WAL position, and a channel that receives the counter's counts at the same
+// position.
 type recount struct {
 	at         replication.LSN
 	real       machine.Counts
 	kept       <-chan machine.Counts
-	generation int // of the counter, in which kept is valid
+	generation int // Counter.generation when kept was requested
 }
 
-// recount counts the table.
+// recount creates a temporary slot, and counts the table in the slot's snapshot.
 //
-// THE ORDER: slot, undo log, table. The stream goes on while the table is counted, and the undo log is limited.
+// THE ORDER: create the slot, ask the undo log for the slot's position, and only then count the table. The stream goes
+// on during the count, and the undo log doesn't reach far back.
 func (c *Counter) recount(ctx context.Context, url string, count counting) (r recount, err error) {
 	conn, err := open(ctx, url)
 	if err != nil {
@@ -134,7 +138,7 @@ func (c *Counter) recount(ctx context.Context, url string, count counting) (r re
 	return r, nil
 }
 
-// record keeps an undo log until stop is called. ok is false if the counter has no position yet.
+// record makes the counter keep an undo log until stop is called. ok is false if the counter has no position yet.
 func (c *Counter) record() (stop func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +155,7 @@ func (c *Counter) record() (stop func(), ok bool) {
 	}, true
 }
 
-// await asks for the counts at a position.
+// await returns a channel that receives the counter's counts at a WAL position: see undoLog.ask.
 func (c *Counter) await(at replication.LSN) (kept <-chan machine.Counts, generation int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,15 +205,16 @@ func union(a, b machine.Counts) machine.Counts {
 	return all
 }
 
-// open opens a replication connection for one command, which may wait for hours.
+// open opens a replication connection for creating a slot, which may wait for hours.
 func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
-	// The exported snapshot is an open transaction, which a frozen relay must not keep. A count that takes longer has
-	// imported the snapshot by then, and doesn't need this connection.
+	// The exported snapshot is an open transaction, so a timeout keeps a frozen relay from holding it for ever. A count
+	// that takes longer than the timeout has imported the snapshot by then, and no longer needs this connection.
 	conn, err := connect.DirectAsLogin(ctx, url, connect.LimitWait(map[string]string{}, connect.LongWait), func(c *pgx.ConnConfig) {
 		c.RuntimeParams["replication"] = "database"
-		// A server that waits for transactions doesn't notice that its client has gone, so the command is cancelled.
+		// While the server waits for transactions, it doesn't notice that its client has gone. So send a cancel request
+		// when the context ends.
 		c.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {
 			return &pgconn.CancelRequestContextWatcherHandler{Conn: c, DeadlineDelay: goodbye}
 		}
@@ -223,8 +228,8 @@ func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 // goodbye limits the time to close a connection.
 const goodbye = 5 * time.Second
 
-// release drops the temporary slot and closes the connection. The server would drop the slot by itself, but some time
-// after release has returned.
+// release drops the temporary slot and closes the connection. The server would drop the slot by itself, but only some
+// time after release has returned.
 func release(conn *pgconn.PgConn, slot string) {
 	ctx, cancel := context.WithTimeout(context.Background(), goodbye)
 	defer cancel()
@@ -254,7 +259,8 @@ SELECT set_config(name, '0', true) FROM pg_catalog.pg_settings WHERE name IN ('s
 	return counts, err
 }
 
-// endingSQL counts the transactions that are committed in the snapshot, but not yet in the server's own list.
+// endingSQL counts the transactions that the snapshot shows as committed, but that the server still lists as in
+// progress.
 const endingSQL = `
 SELECT count(*)
   FROM pg_current_snapshot() s,
@@ -262,11 +268,12 @@ SELECT count(*)
  WHERE pg_visible_in_snapshot(x::text::xid8, s)
    AND pg_xact_status(x::text::xid8) = 'in progress'`
 
-// waitUntilVisible waits until every transaction that the snapshot shows has ended. No table may be read before that.
+// waitUntilVisible waits until every transaction that the snapshot shows as committed has ended. No table may be read
+// before that.
 //
-// A slot's snapshot is made from the log, which has a commit a moment before the server marks the transaction as ended.
-// If a row is read in that moment, its transaction looks rolled back, and the reader marks the row as dead (a hint
-// bit), for good and for everybody. So a mere read would lose the item.
+// A slot's snapshot is built from the WAL, and a commit is in the WAL a moment before the server marks the transaction
+// as committed. If a row is read in that moment, its transaction looks rolled back, and the reader sets the hint bit
+// that marks the row as dead, permanently and for all sessions. So a mere read would lose the item.
 func waitUntilVisible(ctx context.Context, tx pgx.Tx) error {
 	return wait.Until(ctx, time.Millisecond, func() (bool, error) {
 		n, err := fetch.Value[int64](ctx, tx, "wait for commits", endingSQL)

@@ -14,11 +14,11 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// Counter counts the items in each state, and remembers the position of the counts. It is the stream's PositionStore,
-// and one of its Handlers.
+// Counter counts the items in each state from the changes in the WAL, and remembers the WAL position at which the
+// counts are valid. It is the stream's replication.PositionStore, and one of its handlers.
 type Counter struct {
-	// Lag, if set before Run, returns how far the stream is behind. The row is dated back by that, so its time is when its
-	// counts were right, and tells the next stream how old its position is.
+	// Lag, if set before Run, returns how far the stream is behind. The row's updated_at is set back by that much. So
+	// it is the time at which the counts were right, and tells the next stream how old its position is.
 	Lag func() time.Duration
 
 	db  DB
@@ -26,22 +26,22 @@ type Counter struct {
 
 	mu         sync.Mutex
 	source     replication.Source
-	at         replication.LSN // counts are those at this position
+	at         replication.LSN // the WAL position at which counts are valid
 	counts     machine.Counts
 	open       transaction
-	inexact    replication.LSN // the last transaction with changes that can't be counted; 0: none
+	inexact    replication.LSN // the end of the last transaction that couldn't be counted; 0: none
 	drift      int64           // found by the last audit
-	confirmed  replication.LSN // durable: the server may remove its log before it
-	dirty      bool            // an audit has corrected the counts, but not yet the row
+	confirmed  replication.LSN // saved in the row, so the server may remove the WAL before it
+	dirty      bool            // an audit has corrected the counts, and the row doesn't have that yet
 	written    time.Time       // when the row was last written; zero: not yet
-	failed     error           // of the latest write
+	failed     error           // the error of the latest write
 	undo       undoLog         // for audits
-	generation int             // rises when counting starts over: older audits say nothing about the new counts
+	generation int             // rises when counting starts over, which invalidates running audits
 
-	interval time.Duration       // between two writes of the row
+	interval time.Duration       // the least time between two writes of the row
 	auditing *semaphore.Weighted // one audit at a time: two would correct the same error twice
 	writing  *semaphore.Weighted // one write at a time: two could overtake each other
-	due      chan struct{}       // holds a token when the row should be written
+	due      chan struct{}       // signals Run that the row should be written
 }
 
 // DB is a pool of connections.
@@ -55,7 +55,7 @@ type DB interface {
 type transaction struct {
 	truncated bool           // the table was emptied
 	delta     machine.Counts // since the start or the TRUNCATE
-	deleted   int64          // rows deleted, minus those announced
+	deleted   int64          // rows deleted, minus the deletions announced in weir.removals
 	unknown   int64          // rows updated without from_state
 }
 
@@ -70,8 +70,8 @@ func (t *transaction) reset() {
 // interval is the least time between two writes of the row.
 const interval = time.Second
 
-// idleFlushBytes is how far the position may run ahead of the row while there is nothing to count: one segment of the
-// log. More frequent writes would cost an idle relay statements, which are written to the log themselves.
+// idleFlushBytes is how far the position may run ahead of the row while there is nothing to count: one WAL segment.
+// Writing more often would make an idle relay run needless statements, each of which produces WAL itself.
 const idleFlushBytes = 16 << 20
 
 // NewCounter returns an empty Counter. The stream fills it with Resume or Reset.
@@ -85,7 +85,8 @@ func NewCounter(db DB, log *slog.Logger) *Counter {
 	}
 }
 
-// names returns zero counts for the exporters that are counted by name.
+// names returns zero counts for each exporter that the counter knows, so that a recount uses the same names: see
+// machine.Counts.Name.
 func (c *Counter) names() machine.Counts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +141,7 @@ func (c *Counter) Confirmed() replication.LSN {
 // Started implements replication.Handler.
 func (c *Counter) Started() { c.clearTransaction() }
 
-// Stopped implements replication.Handler. The open transaction comes again.
+// Stopped implements replication.Handler. It discards the unfinished transaction, which the stream will send again.
 func (c *Counter) Stopped() { c.clearTransaction() }
 
 // Begin implements replication.Handler.
@@ -184,7 +185,7 @@ func (c *Counter) Change(change *replication.Change) {
 	}
 }
 
-// Commit implements replication.Handler. It counts the transaction as a whole.
+// Commit implements replication.Handler. It adds all of the transaction's changes to the counts at once.
 func (c *Counter) Commit(end replication.LSN) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -202,7 +203,7 @@ func (c *Counter) Commit(end replication.LSN) {
 		}
 	}
 	if t.truncated {
-		c.undo.cut(end) // older snapshots show an empty table from now on, so no audit can use them
+		c.undo.cut(end) // older snapshots now see an empty table, so no audit can use them
 	}
 	if t.deleted != 0 || t.unknown != 0 {
 		c.inexact = end
@@ -214,7 +215,8 @@ func (c *Counter) Commit(end replication.LSN) {
 	c.wake()
 }
 
-// truncate sets all counts to zero, which corrects earlier errors too. mu must be held.
+// truncate adds to the open transaction the changes that set all counts to zero. That also corrects any earlier error
+// in the counts. mu must be held.
 func (c *Counter) truncate() {
 	for exporter, tally := range c.counts {
 		for i, n := range tally {

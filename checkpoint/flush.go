@@ -15,8 +15,8 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// Flush writes the checkpoint to its row now, and raises Confirmed to its position. The write is fenced: it only
-// changes the row of its own log, and only forward.
+// Flush writes the checkpoint to its row now, and raises Confirmed to its position. The write is fenced: it changes the
+// row only if the slot, system identifier and timeline match, and never moves the position backwards.
 func (c *Counter) Flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
@@ -47,7 +47,7 @@ func (c *Counter) Flush(ctx context.Context) error {
 }
 
 // errSuperseded reports that another relay has created a new slot and counted the table again. This counter must not
-// confirm anything, and its stream is about to lose its slot. Test with errors.Is.
+// confirm any position, and its stream is about to lose its slot. Test with errors.Is.
 var errSuperseded = errors.New("checkpoint: the row belongs to another slot now, or is ahead of this relay")
 
 // rowTimeout limits the time of a statement on one row.
@@ -71,12 +71,12 @@ func (c *Counter) Run(ctx context.Context) error {
 		case err == nil || ctx.Err() != nil:
 			said = ""
 		case errors.Is(err, errSuperseded):
-			// A retry is useless until the stream has moved on.
+			// Don't wake: a retry is useless until the stream has moved on.
 			if err.Error() != said {
 				c.log.Warn("checkpoint not written", "error", err)
 			}
 			said = err.Error()
-		case said == "failure "+pgerr.State(err): // it is in the log already; its text may name another position or port
+		case said == "failure "+pgerr.State(err): // logged already; compared by SQLSTATE, since the text may vary
 			c.wake()
 		default:
 			c.log.Error("checkpoint not written", "error", err, "hint", "weir keeps retrying, and logs this once; meanwhile the server keeps its log")
@@ -89,12 +89,13 @@ func (c *Counter) Run(ctx context.Context) error {
 	}
 }
 
-// notPromotedSQL holds unless the server has left the timeline $3. After a failover, the pool reaches the new primary while the
-// counter still has counts and a position from commits that were lost.
+// notPromotedSQL is true unless the server has moved on from the timeline $3. It is needed because after a failover,
+// the pool connects to the new primary while the counter still has counts and a position from commits that were lost.
 const notPromotedSQL = `('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int <= $3::int`
 
-// synchronousSQL has the commit wait for the disk and the synchronous standbys, whatever the role's setting is. The
-// position is confirmed afterwards, and the server may take that for a standby's word.
+// synchronousSQL makes the commit wait for the disk and the synchronous standbys, whatever the role's
+// synchronous_commit is. The stream confirms the position afterwards, and the server may mistake that for a synchronous
+// standby's confirmation. So the real standbys must have the position first: see replication/synchronous.go.
 const synchronousSQL = `set_config('synchronous_commit', 'on', true)`
 
 func (c *Counter) write(ctx context.Context, v Checkpoint) error {
@@ -128,7 +129,7 @@ UPDATE weir.checkpoints
 }
 
 // restore inserts the row again if somebody has deleted it. It inserts nothing if the slot was confirmed beyond this
-// counter's position: then another relay has the slot.
+// counter's position, since that means that another relay has the slot.
 func (c *Counter) restore(ctx context.Context, v Checkpoint, counts string) error {
 	tag, err := c.db.Exec(ctx, `
 INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts, inexact)
@@ -148,7 +149,7 @@ SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
 	return nil
 }
 
-// note keeps the error of the latest write.
+// note stores the error of the latest write.
 func (c *Counter) note(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,8 +163,8 @@ func (c *Counter) Failed() error {
 	return c.failed
 }
 
-// Rehearse writes a checkpoint for a slot that nobody has, and touches that of slot, as a relay would. weir doctor uses it to find
-// out whether a relay could, and rolls it back.
+// Rehearse tests whether a relay could write its checkpoint: it inserts a row for a slot that doesn't exist, and
+// updates the row of slot. The caller, weir doctor, rolls tx back.
 func Rehearse(ctx context.Context, tx pgx.Tx, slot string) error {
 	_, err := tx.Exec(ctx, `
 INSERT INTO weir.checkpoints (slot, system_identifier, timeline, lsn, counts)
@@ -175,17 +176,18 @@ VALUES ($1 || ' rehearsal', '0', 1, '0/1', '{}')
 	return err
 }
 
-// undoLimit limits the steps that are kept for audits. An audit learns its position some milliseconds after the stream
-// may have passed it.
+// undoLimit is the most steps that the undo log keeps. The log needn't be long: an audit learns its position only some
+// milliseconds after the stream may have passed it.
 const undoLimit = 1 << 18
 
-// undoLog returns the counts at a position, even if the stream has passed it: while an audit runs, it keeps the latest
-// steps, which can be undone. The Counter's mutex guards it.
+// undoLog tells an audit the counts at a WAL position, even if the stream has already passed that position. While an
+// audit runs, it keeps the latest changes of the counts, so that it can subtract them again. The Counter's mutex guards
+// it.
 type undoLog struct {
 	audits  int             // running audits; 0: no step is kept
-	limit   int             // of steps
-	steps   []step          // in the log's order
-	cutAt   replication.LSN // older steps are gone
+	limit   int             // the most steps to keep
+	steps   []step          // in the order of the WAL
+	cutAt   replication.LSN // the steps before this position have been discarded
 	waiting []waiter        // for positions that the stream has yet to reach
 }
 
@@ -216,8 +218,7 @@ func (t *undoLog) add(s step) {
 	t.steps = append(t.steps, s)
 }
 
-// before sends counts to those who wait for a position before next. It is called when the counts are about to become
-// those at next.
+// before sends counts to the waiters whose position is before next. Call it just before the counts advance to next.
 func (t *undoLog) before(next replication.LSN, counts machine.Counts) {
 	kept := t.waiting[:0]
 	for _, w := range t.waiting {
@@ -230,8 +231,9 @@ func (t *undoLog) before(next replication.LSN, counts machine.Counts) {
 	t.waiting = kept
 }
 
-// ask returns a channel that receives the counts at a position, now or once the stream has reached it. now is the
-// position of counts. The channel is closed if the undo log doesn't reach back to the position.
+// ask returns a channel that receives the counts at the position at, either immediately or once the stream has reached
+// it. counts are the current counts, and now is their position. The channel is closed without a value if the undo log
+// doesn't reach back to at.
 func (t *undoLog) ask(at, now replication.LSN, counts machine.Counts) <-chan machine.Counts {
 	asked := make(chan machine.Counts, 1)
 	switch {
@@ -251,7 +253,7 @@ func (t *undoLog) ask(at, now replication.LSN, counts machine.Counts) <-chan mac
 	return asked
 }
 
-// cut removes everything before at. Those who wait get no counts.
+// cut drops all steps, so that the log begins at the position at. It closes the waiters' channels without a value.
 func (t *undoLog) cut(at replication.LSN) {
 	for _, w := range t.waiting {
 		close(w.counts)

@@ -10,7 +10,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// A relay with nothing to count writes its row once in 16 MiB of log. A row that is both old and further behind is stuck.
+// liveSQL ignores a row that is both over a minute old and over 32 MiB of WAL behind, since its relay is stuck. Age
+// alone wouldn't prove that: a relay with nothing to count writes its row only once in 16 MiB of WAL.
 const liveSQL = `
 SELECT c.counts::text
   FROM weir.checkpoints c

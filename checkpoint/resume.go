@@ -15,11 +15,11 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// Resume implements replication.PositionStore: after a start, it continues from the saved checkpoint, if that belongs
-// to the same log. It continues from the slot's row if that belongs to the same log.
+// Resume implements replication.PositionStore. It continues from the slot's row if that belongs to the same WAL as
+// source, and otherwise returns 0.
 //
-// A promoted standby begins a new timeline, whose log is the same up to the fork. The row was replicated with the
-// database, so its position lies before the fork, and is valid on the new timeline too.
+// A row from an earlier timeline is still valid. A promoted standby begins a new timeline, whose WAL is the same as the
+// old one up to the fork. The row was replicated with the rest of the database, so its position is before the fork.
 func (c *Counter) Resume(ctx context.Context, source replication.Source) (replication.LSN, error) {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
@@ -40,8 +40,8 @@ func (c *Counter) Resume(ctx context.Context, source replication.Source) (replic
 	return v.LSN, nil
 }
 
-// Load reads the checkpoint of a slot from its row, for other processes than the relay. found is false if there is
-// none.
+// Load reads the checkpoint of a slot from its row, so it also works in processes other than the relay. found is false
+// if there is no row.
 func Load(ctx context.Context, db machine.DB, slot string) (v Checkpoint, found bool, err error) {
 	var counts string
 	err = fetch.Rows(ctx, db, "checkpoint: load", `
@@ -76,7 +76,7 @@ func parseCounts(text string) (machine.Counts, error) {
 	return counts, nil
 }
 
-// follow moves the row to the new timeline, so that no relay on the old one can write it any more.
+// follow moves the row to the new timeline, so that no relay on the old timeline can write it any more.
 func (c *Counter) follow(ctx context.Context, v Checkpoint, source replication.Source) error {
 	tag, err := c.db.Exec(ctx, `
 UPDATE weir.checkpoints SET timeline = $4 WHERE slot = $1 AND system_identifier = $2 AND timeline = $3 AND lsn = $5::text::pg_lsn`,
@@ -118,7 +118,7 @@ SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb
 	return nil
 }
 
-// adopt continues from a durable row.
+// adopt replaces the counter's position and counts with those of a row that has been saved.
 func (c *Counter) adopt(v Checkpoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,12 +132,12 @@ func (c *Counter) adopt(v Checkpoint) {
 	c.generation++
 }
 
-// ForgottenSlot is a slot that nobody reads, and that a relay probably created under another name than the configured
-// one: its plugin is pgoutput, and it has a checkpoint, or weir in its name.
+// ForgottenSlot is a slot that nobody reads, and that a relay probably created under another name than the one that is
+// configured now. Its plugin is pgoutput, and it either has a checkpoint or has "weir" in its name.
 type ForgottenSlot struct {
 	Name          string     `json:"name"`
 	RetainedBytes int64      `json:"retained_bytes"`
-	InactiveSince *time.Time `json:"inactive_since,omitempty"` // 17 and newer
+	InactiveSince *time.Time `json:"inactive_since,omitempty"` // Postgres 17 and newer
 	// Known reports that the slot has a checkpoint; otherwise only its name suggests weir.
 	Known bool `json:"known"`
 }
@@ -147,7 +147,7 @@ func (s ForgottenSlot) Fix() string {
 	return fmt.Sprintf("if no relay will use it again: weir slot drop --set replication.slot=%s", s.Name)
 }
 
-// Forgotten returns this database's forgotten slots, except the one named slot. Those that retain the most log come
+// Forgotten returns this database's forgotten slots, except the one named slot. Those that retain the most WAL come
 // first.
 func Forgotten(ctx context.Context, db interface {
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)

@@ -2,8 +2,8 @@ package replication
 
 import "github.com/weir-relay/weir/replication/internal/pgoutput"
 
-// Change is one change of weir.deliveries, as the WAL has it. It decides nothing: it only tells where to look. Its Kind
-// says which other fields are set:
+// Change is one change of weir.deliveries, as read from the WAL. It only tells a relay which item to look at; the table
+// decides what happens. Kind says which other fields are set:
 //
 //	Insert    ID, Exporter, State, NextAttemptAt and LeaseExpiresAt
 //	Update    the same, and the state before in From
@@ -21,7 +21,7 @@ const (
 	Insert   = pgoutput.Insert
 	Update   = pgoutput.Update
 	Delete   = pgoutput.Delete
-	Removed  = pgoutput.Removed // announces the deletion of several rows
-	Packed   = pgoutput.Packed  // announces what packs gain or lose
+	Removed  = pgoutput.Removed // announces the deletion of several rows, with their states
+	Packed   = pgoutput.Packed  // announces how many items weir.packs gains or loses
 	Truncate = pgoutput.Truncate
 )

@@ -32,30 +32,31 @@ type Config struct {
 	// How much WAL the slot may make the server keep. Above that the relay gives the slot up, sweeps, and creates a new
 	// one. This delays items and loses none. 0: no limit.
 	MaxRetainedWAL int64 `yaml:"max_retained_wal"`
-	// DB, if set, is queried about the slot every StatusInterval, for Status and for MaxRetainedWAL. An ordinary pool
-	// will do.
+	// DB, if set, is queried about the slot every StatusInterval, to update Status and to enforce MaxRetainedWAL. An
+	// ordinary connection pool is enough.
 	DB DB
-	// RetainedPause is the time between dropping a slot that retained too much and creating a new one. Defaults to 5
-	// minutes.
+	// RetainedPause is the time between dropping a slot that exceeded MaxRetainedWAL and creating a new one. Defaults
+	// to 5 minutes.
 	RetainedPause time.Duration
 	// BackoffMin and BackoffMax bound the pause before a reconnect, which doubles with each failure. They default to
 	// 200 ms and 15 seconds.
 	BackoffMin, BackoffMax time.Duration
 	// FlushTimeout bounds the last checkpoint and status update at shutdown. Defaults to 5 seconds.
 	FlushTimeout time.Duration
-	// OnInsert, if set, is called for each row that is inserted into a table of the publication that isn't weir's, with the
-	// table's OID. It must return at once. The stream then also reads the publication weir_inserts once the slot can, which
-	// it notices through DB. While the stream is late, a relay calls OnInsert from another goroutine with 0, which stands
-	// for any table.
+	// OnInsert, if set, is called with the table's OID for each row that is inserted into a published table that isn't
+	// weir's. It must return at once. Setting it makes the stream read the publication weir_inserts too, as soon as the
+	// slot is able to; the stream checks that through DB. While the stream lags, a relay also calls OnInsert from
+	// another goroutine with 0, which stands for any table.
 	OnInsert func(table uint32)
-	// OnMessage, if set, is called with each pgoutput message that the stream has accepted, and with nil before the first
-	// of each session. It must return at once, and not keep the bytes.
+	// OnMessage, if set, is called with each pgoutput message that the stream has decoded, and with nil before the
+	// first message of each session. It must return at once, and not keep the bytes.
 	OnMessage func(message []byte)
-	// OnAdvance, if set, is called after Status.Received has grown, as it does for each commit on the server. It must return
-	// at once.
+	// OnAdvance, if set, is called after Status.Received has grown, which happens for each commit on the server. It
+	// must return at once.
 	OnAdvance func()
-	// AllStandBy, if set, returns since when all relays stand by, or the zero time. That time is the lag of a standby,
-	// which can't tell by itself that the leader's walsender hangs. It must return at once.
+	// AllStandBy, if set, returns the time since which every relay has been in the mode Standby, or the zero time if
+	// one isn't. A standby reports the time since then as its lag, because it can't tell by itself that the leader's
+	// walsender hangs. It must return at once.
 	AllStandBy func() time.Time
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
@@ -81,7 +82,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// These names need no quotes. Replication commands take no parameters, so the names become part of their text.
+// Valid names need no quotes. That matters because replication commands take no parameters, so the names become part of
+// their text.
 var (
 	slotName        = regexp.MustCompile(`^[a-z0-9_]{1,63}$`)
 	publicationName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,62}$`)
@@ -118,60 +120,62 @@ func (c Config) Validate() error {
 // never ends the stream.
 func (c Config) statusEvery() time.Duration { return min(c.StatusInterval, c.WalSenderTimeout/3) }
 
-// silence returns how long the server may be silent, although every status update asks for a reply.
+// silence returns how long the server may be silent before the stream gives up the connection. A healthy server is
+// never silent for that long, because every status update asks for a reply.
 func (c Config) silence() time.Duration { return 2 * c.WalSenderTimeout }
 
-// Handler receives what the stream reads, in the log's order. The stream's own goroutine calls it, so every method must
-// return at once.
+// Handler receives what the stream reads, in the order of the WAL. The stream's own goroutine calls it, so every method
+// must return at once.
 //
-// A transaction is Begin, its Changes, Commit. If the connection is lost in between, Stopped follows instead of Commit,
-// and the whole transaction comes again after the next Started.
+// A transaction arrives as Begin, a Change for each change, and Commit. If the connection is lost in between, Stopped
+// is called instead of Commit, and the whole transaction arrives again after the next Started.
 type Handler interface {
-	// Started reports that the stream begins. Earlier commits may have been missed: sweep.
+	// Started reports that the stream begins. It may have missed earlier commits, so a relay should scan the table
+	// once.
 	Started()
 	// Begin opens a transaction. commit is the time of its commit, by the server's clock.
 	Begin(commit time.Time)
 	// Change receives one change of the open transaction. c is valid only during the call.
 	Change(c *Change)
-	// Commit closes the transaction, whose record ends at end.
+	// Commit closes the transaction. end is the position at which its commit record ends.
 	Commit(end LSN)
 	// Idle reports that no transaction is open and that the handler has received everything that ended before at.
 	Idle(at LSN)
-	// Stopped reports that no change will come until the next Started: poll.
+	// Stopped reports that no change will arrive until the next Started, so a relay should poll the table meanwhile.
 	Stopped()
 }
 
-// Source identifies a log. A position in one log means nothing in another.
+// Source identifies the WAL that a stream reads. A position from one Source means nothing in another.
 type Source struct {
 	Slot     string
 	SystemID string
 	Timeline int32
 }
 
-// PositionStore remembers how far the log has been counted.
+// PositionStore remembers the WAL position up to which the changes have been counted.
 //
 // Invariant: Confirmed never returns a position that isn't durable yet, or that a synchronous standby still lacks.
 type PositionStore interface {
-	// Resume returns the position from which the stream of source goes on, or 0 if the store has none in that log: then
-	// the table has to be counted again.
+	// Resume returns the position from which to continue streaming from source. It returns 0 if the store has no
+	// position for source; the table then has to be counted again.
 	Resume(ctx context.Context, source Source) (LSN, error)
-	// Reset counts the table at the exported snapshot of a new slot, whose stream begins at at, and makes counts and
-	// position durable.
+	// Reset counts the table in the exported snapshot of a new slot, whose stream begins at the position at. It saves
+	// the counts and the position durably.
 	Reset(ctx context.Context, source Source, at LSN, snapshot string) error
-	// Confirmed returns the position before which the server may remove its log. Only Reset may lower it.
+	// Confirmed returns the position before which the server may remove its WAL. Only Reset may lower it.
 	Confirmed() LSN
 }
 
-// Flusher is a PositionStore that can make everything counted so far durable at once. The stream calls Flush at an
-// orderly end, so that no change comes again after a clean restart.
+// Flusher is a PositionStore that can save everything counted so far on demand. The stream calls Flush when it shuts
+// down cleanly, so that no change arrives again after the restart.
 type Flusher interface {
 	Flush(ctx context.Context) error
 }
 
-// dated is a PositionStore that knows when the log ended at its position.
+// dated is a PositionStore that also knows the time at which the WAL had reached its position.
 type dated interface{ WrittenAt() time.Time }
 
-// Stream reads one slot, over as many connections as it takes.
+// Stream reads one slot, and reconnects whenever its connection ends. Each attempt to connect and stream is a session.
 type Stream struct {
 	config    Config
 	handler   Handler
@@ -179,24 +183,25 @@ type Stream struct {
 	log       *slog.Logger
 	state     state
 	running   atomic.Bool
-	sightings chan bool // of SawSlot
+	sightings chan bool // what SawSlot was told: whether the slot is in use
 
 	application  atomic.Pointer[string] // the latest session's application_name; set before it streams
 	readsInserts atomic.Bool            // whether that session reads insertsPublication; set before it streams
 
 	// What one session leaves for the next. Only Run's goroutine uses it.
-	source      Source    // the log that was streamed last
-	end         LSN       // of the log, when the session had got the slot
+	source      Source    // the WAL that was streamed last
+	end         LSN       // the end of the WAL when the session acquired the slot
 	recreateFor string    // why the slot has to be replaced; "" if it needn't be
 	streamed    time.Time // when the session began to stream; zero if it didn't
 	reading     bool      // the session has begun to read from the slot
-	pollsFor    string    // the latest reason for Polling that was logged; "" once a session has streamed
+	pollsFor    string    // the last reason logged for Polling; "" once a session has streamed
 	connected   bool      // a connection has worked, so the URL is valid
-	walsender   int32     // the server's process of the latest session that led; 0 once it has let go of the slot
-	ending      ending    // how the sessions end
+	walsender   int32     // the server pid of the latest session that held the slot; 0 once it has released it
+	ending      ending    // how the latest sessions ended
 }
 
-// New returns a stream that passes on to handler what it reads, and begins where positions says. Run checks config.
+// New returns a stream that passes what it reads to handler, and starts at the position that positions returns. config
+// isn't validated until Run.
 func New(config Config, handler Handler, positions PositionStore) *Stream {
 	config = config.withDefaults()
 	s := &Stream{config: config, handler: handler, positions: positions, log: config.Logger.With("slot", config.Slot)}

@@ -26,7 +26,7 @@ type connection struct {
 	pg      *pgx.Conn
 	version int    // server_version_num
 	level   string // wal_level
-	pid     int32  // of the server's process; a gateway puts another into the cancel key
+	pid     int32  // from pg_backend_pid(), since a proxy may put another pid into the cancel key
 }
 
 func open(ctx context.Context, config Config) (*connection, error) {
@@ -36,7 +36,8 @@ func open(ctx context.Context, config Config) (*connection, error) {
 		c.DefaultQueryExecMode = pgx.QueryExecModeSimpleProtocol
 		c.RuntimeParams["replication"] = "database"
 		c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "weir/"+config.Slot)
-		// A command whose context ends is cancelled at the server too, which otherwise goes on making the slot.
+		// When a command's context ends, cancel the command at the server too. Otherwise the server goes on creating
+		// the slot.
 		c.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {
 			return &pgconn.CancelRequestContextWatcherHandler{Conn: c, DeadlineDelay: config.FlushTimeout}
 		}
@@ -60,10 +61,10 @@ func (c Config) unreachable(err error) error {
 	return fmt.Errorf("connect: %w", err)
 }
 
-// close ends the session, unless it streams: then the receiver does that.
+// close ends the session. Once the connection streams, wire.close does that instead.
 func (c *connection) close() { hangUp(c.pg) }
 
-// hangUp ends a session.
+// hangUp closes conn, which may be nil, and waits for at most a second.
 func hangUp(conn *pgx.Conn) {
 	if conn == nil {
 		return
@@ -73,7 +74,7 @@ func hangUp(conn *pgx.Conn) {
 	_ = conn.Close(ctx)
 }
 
-// identify returns the identity of the server's log.
+// identify returns the Source that the connection leads to.
 func (c *connection) identify(ctx context.Context) (Source, error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -90,7 +91,8 @@ func (c *connection) identify(ctx context.Context) (Source, error) {
 	return Source{Slot: c.config.Slot, SystemID: id.SystemID, Timeline: id.Timeline}, nil
 }
 
-// checkServer returns an error if the server is too old. Whether it can decode shows when a slot is created.
+// checkServer reads the server's version, wal_level and pid, and returns an error if the server is too old. Whether the
+// server allows logical decoding only shows when a slot is created.
 func (c *connection) checkServer(ctx context.Context) error {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -105,8 +107,8 @@ func (c *connection) checkServer(ctx context.Context) error {
 	return nil
 }
 
-// noSlot returns the error for a slot that the server didn't create. The setting wal_level only explains a refusal, and
-// never predicts one: Postgres 19 decodes with wal_level = replica too.
+// noSlot adds advice to the error of a failed CREATE_REPLICATION_SLOT. weir uses wal_level only to explain such a
+// failure, and doesn't check it beforehand, because Postgres 19 decodes with wal_level = replica too.
 func (c *connection) noSlot(err error) error {
 	if pgerr.State(err) == notInState && c.level != "logical" {
 		return permanent(fmt.Errorf("the server doesn't decode with wal_level = %s: %w", c.level, err),
@@ -115,7 +117,8 @@ func (c *connection) noSlot(err error) error {
 	return err
 }
 
-// hijack returns the network connection, so that the stream can read it without a goroutine that watches each message.
+// hijack takes the network connection over from pgx, so that the stream can read it without pgx watching the context
+// for each message.
 func (c *connection) hijack(ctx context.Context) (*wire, error) {
 	if err := c.pg.PgConn().SyncConn(ctx); err != nil {
 		return nil, fmt.Errorf("take over the connection: %w", err)
@@ -127,35 +130,35 @@ func (c *connection) hijack(ctx context.Context) (*wire, error) {
 	return newWire(h.Conn, h.Frontend, c.config), nil
 }
 
-// The server sends each change separately, and each wakes a reader that waits. If there are many changes, that costs
+// The server sends each change separately, and each one wakes the waiting reader. Under heavy load, those wake-ups cost
 // both sides more than the changes themselves. So the stream then pauses before it reads, and gets many changes at
 // once.
 const (
-	// bulk is how many bytes the server sends without catching up with its log before they count as bulk: some 2,000
+	// bulk is how much the server must send without catching up with its WAL before the pauses begin: about 2,000
 	// items.
 	bulk = 256 << 10
-	// readPause is how late bulk is read.
+	// readPause is the length of each pause.
 	readPause = 25 * time.Millisecond
-	// bulkGoesOn is how many bytes a pause has to bring for another pause to follow: above 3 MB a second.
+	// bulkGoesOn is how much must arrive during a pause for another pause to follow: above 3 MB a second.
 	bulkGoesOn = 80 << 10
 )
 
-// pacer is a connection that pauses before it reads, if many changes arrive. A single item never waits: before it, the
-// server had reported that it had sent all of its log.
+// pacer is a connection that pauses before it reads while many changes arrive. A lone item is never delayed, because
+// before it arrived, the server had reported that it had sent all of its WAL.
 //
-// It stands below TLS, whose records are as small as the changes.
+// The pacer sits below TLS, since TLS returns one record at a time, and each record is as small as one change.
 type pacer struct {
 	net.Conn
 	buffer []byte // small until a read fills it: a process may have many idle streams
 	unread []byte // the part of buffer that the caller doesn't have yet
-	more   bool   // the latest read filled the buffer: the rest of it waits in the socket
-	behind int    // bytes read since the server had caught up; from bulk on, reads are late
+	more   bool   // the latest read filled the buffer, so more data waits in the socket
+	behind int    // bytes read since the server had caught up; reads pause from bulk on
 }
 
 func newPacer(conn net.Conn) *pacer { return &pacer{Conn: conn, buffer: make([]byte, 16<<10)} }
 
-// paced returns dial with a pacer over each connection. A Unix socket gets none: it holds so little that a pause would
-// stop the server.
+// paced returns a dial function that wraps each connection in a pacer. A Unix socket isn't wrapped: its buffer is so
+// small that a pause would block the server.
 func paced(dial pgconn.DialFunc) pgconn.DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
@@ -175,8 +178,8 @@ func pacerOf(conn net.Conn) *pacer {
 	return p
 }
 
-// caughtUp records that the server has sent all of its log. That doesn't end the pauses: the server catches up in each
-// of them.
+// caughtUp records that the server has sent all of its WAL. That doesn't end pauses that have begun, since the server
+// catches up during each of them.
 func (p *pacer) caughtUp() {
 	if p != nil && p.behind < bulk {
 		p.behind = 0

@@ -1,6 +1,6 @@
-// Package replication, for embedding, reads weir's replication slot. It tells a Handler of every change of
-// weir.deliveries, about a millisecond after the commit, so that a relay knows where to look. A program needs only its
-// Config.
+// Package replication reads weir's logical replication slot. It tells a Handler of every change of weir.deliveries,
+// about a millisecond after the commit, so that a relay knows which items to look at. It is public for programs that
+// embed a relay, and such a program needs only Config.
 //
 //	stream := replication.New(replication.Config{URL: url}, handler, positions)
 //	err := stream.Run(ctx) // nil once ctx has ended, otherwise a *PermanentError
@@ -8,14 +8,14 @@
 // # Positions
 //
 // A position is a Source and an LSN: the slot, the server's system identifier and timeline, and a byte offset in that
-// log. In another log the same LSN means nothing. A PositionStore remembers the position from which to go on; package
-// checkpoint has the one that relays use.
+// WAL. In another WAL the same LSN means nothing. A PositionStore remembers the position from which to continue, and
+// how many items were in each state there. Package checkpoint has the PositionStore that relays use.
 //
 // # Who streams
 //
-// Of several processes one streams and the others stand by. An advisory lock named after the slot elects it, and the
-// slot itself serves one connection at a time. If the lock is held by a role that can't be a relay, a temporary slot
-// takes its place.
+// If several processes share a slot, one of them streams, and the others stand by. An advisory lock named after the
+// slot elects that leader, and the slot itself serves only one connection at a time. If a role that can't be a relay
+// holds the advisory lock, the processes use a temporary slot as their lock instead.
 //
 //	             ┌───────────── connection lost, server restarted: backoff ─────────────┐
 //	             ▼                                                                      │
@@ -28,27 +28,33 @@
 //
 // # Invariants
 //
-//   - 0 < confirmed <= received, and confirmed <= what the position store has made durable. None of them decreases
-//     within a stream. Only confirmed is sent to the server.
-//   - Between Started and Stopped the handler gets every change once, in the log's order. No change is skipped, neither
-//     for its LSN nor because it can't be read.
+//   - 0 < confirmed <= received, and confirmed <= what the position store has made durable. None of these positions
+//     decreases within a stream. Only confirmed is sent to the server.
+//   - Between Started and Stopped the handler gets every change once, in the order of the WAL. No change is skipped,
+//     neither because of its LSN nor because it can't be decoded.
 //   - Memory is bounded: one message and a read buffer of 512 KiB, never a whole transaction.
-//   - A lone change is read at once. While the server lags behind its log, bulk is read up to 25 ms late, many changes at
-//     a time, which saves CPU on both sides.
+//   - A lone change is read at once. While the server has a backlog to send, changes are read in batches, up to 25 ms
+//     late, which saves CPU on both sides.
 //   - One goroutine owns the connection: it reads, decodes, calls the handler and replies to the server.
-//   - A slot is created only under the lock and after a check of its publication. Its counts are taken at exactly the
-//     point at which its stream begins.
-//   - No commit waits for the stream, and the stream releases none. While synchronous_standby_names matches its name, it
-//     has no slot, and is Polling.
-//   - weir drops a slot only if name, plugin and database say that it is weir's.
+//   - A slot is created only under the lock, and after its publication has been checked. The items are counted at
+//     exactly the position at which the slot's stream begins.
+//   - The stream never acts as a synchronous standby: no commit waits for it, and no waiting commit returns because of
+//     it. While synchronous_standby_names matches its name, it has no slot, and its mode is Polling.
+//   - weir drops a slot only if its name, plugin and database show that it is weir's.
 //
 // # Failure
 //
-// A failure costs time and loses nothing, since the relay sweeps the table between Stopped and Started. Run reconnects
-// by itself, with growing pauses. It replaces a slot that is missing, lost, ahead of the position store or in another
-// log, and counts the table again. It leaves a server that shuts down, which would otherwise wait for positions that
-// can no longer be confirmed. It drops a slot that retains more WAL than Config.MaxRetainedWAL, and creates a new one
-// after a pause. Only what a person has to fix ends Run: it returns a *PermanentError with a hint.
+// A failure delays items but loses none, since the relay polls the table between Stopped and Started. Run handles these
+// cases by itself:
+//
+//   - If the connection ends, Run reconnects, with growing pauses.
+//   - If the slot is missing, invalidated, ahead of the position store or in another WAL, Run replaces it, and counts
+//     the table again.
+//   - If the server is shutting down, Run disconnects. The server would otherwise wait for weir to confirm positions
+//     that weir can no longer save.
+//   - If the slot retains more WAL than Config.MaxRetainedWAL, Run drops it, and creates a new one after a pause.
+//
+// Run gives up only on an error that an operator has to fix. It then returns a *PermanentError with a hint.
 //
 // See "Streaming Replication Protocol", "Logical Streaming Replication Protocol" and "Logical Replication Message
 // Formats" in the Postgres manual (sections 55.4, 55.5 and 55.9 of version 17).

@@ -10,31 +10,32 @@ import (
 // This file decides what to do after a session with the server has ended: try again, recreate the slot, or report that
 // it keeps failing.
 
-// If an error repeats, it becomes a state with a name instead of an endless loop.
+// If sessions keep failing with the same SQLSTATE, the stream replaces the slot or reports Failing, rather than only
+// retrying.
 const (
-	// recreateAfter is the number of sessions in a row that fail alike while reading the slot, after which the slot is
-	// replaced.
+	// recreateAfter is how many sessions in a row must fail with the same SQLSTATE, while reading the slot, before the
+	// slot is replaced.
 	recreateAfter = 3
-	// recreateEvery is the least time between two such replacements: if one didn't help, the next soon after won't
-	// either.
+	// recreateEvery is the least time between two such replacements: if a new slot didn't help, another one soon after
+	// won't either.
 	recreateEvery = 20 * time.Minute
-	// failingAfter is the number of sessions in a row that fail alike, after which the stream is Failing.
+	// failingAfter is how many sessions in a row must fail with the same SQLSTATE before the stream's mode is Failing.
 	failingAfter = 10
 )
 
-// ending remembers how the last sessions ended.
+// ending remembers how the latest sessions failed.
 type ending struct {
-	state    string // the SQLSTATE of the last one; "" if its error wasn't the server's
-	times    int    // sessions in a row that ended so without getting any further
-	fix      string // what to do about the last one
-	news     bool   // the one before it needed something else
+	state    string // the SQLSTATE of the last failure; "" if the error wasn't the server's
+	times    int    // sessions in a row that failed with it, without getting further in the WAL
+	fix      string // the advice for the last failure
+	news     bool   // that advice differs from the advice for the failure before
 	furthest LSN
 	remade   time.Time
 }
 
-// again records that a session ended with err after it had received the log up to at. reading tells whether it had
-// begun to read from the slot. again reports whether to replace the slot: the server lists it as usable, but keeps
-// failing to read it.
+// again notes that a session ended with err after it had received the WAL up to at. reading tells whether the session
+// had begun to read from the slot. again reports whether to replace the slot, because the server lists it as usable
+// but keeps failing to read it.
 func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake bool) {
 	state := pgerr.State(err)
 	if state != e.state || at > e.furthest {
@@ -51,7 +52,8 @@ func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake b
 	return true
 }
 
-// passing reports whether an error is about the server or the connection, and not about the slot's log.
+// passing reports whether an error is about the server or the connection, rather than about the WAL that the slot
+// reads.
 func passing(err error) bool {
 	return pgerr.State(err) == "" || pgerr.Is(err,
 		"08", // connections
@@ -70,8 +72,8 @@ func (e *ending) mode() Mode {
 	return Connecting
 }
 
-// level returns the level of a log message about a session: first for the first of a kind, and Debug for its
-// repetitions.
+// level returns the log level for a message about a session: first if the session's failure is new, and Debug if the
+// same failure repeats.
 func (e *ending) level(first slog.Level) slog.Level {
 	if e.times > 1 && !e.news {
 		return slog.LevelDebug
@@ -79,22 +81,24 @@ func (e *ending) level(first slog.Level) slog.Level {
 	return first
 }
 
-// shutdownDetector tells a server that is shutting down from one that checks whether weir is alive. A server that shuts
-// down asks again after every reply, until all that it has written is confirmed. That may never happen, since the
-// position store is in the same database: weir has to leave, or the server would never stop.
+// shutdownDetector tells a server that is shutting down from one that only checks whether weir is alive. Both ask for a
+// reply, but a server that is shutting down asks again after every reply, until all of its WAL is confirmed. That may
+// never happen, since weir can't save its position in a database that is shutting down. So weir has to disconnect, or
+// the server would never stop.
 type shutdownDetector struct {
 	since, last time.Time
 	at          LSN
 }
 
 const (
-	// shutdownPause is the least pause between two replies.
+	// shutdownPause is the least time between two replies to the server.
 	shutdownPause = 100 * time.Millisecond
-	// shutdownLimit is how long a server may keep asking: enough for a checkpoint if one is still possible.
+	// shutdownLimit is how long a server may keep asking before weir disconnects. It is long enough to save the
+	// position, if the database still allows that.
 	shutdownLimit = 2 * time.Second
 )
 
-// again records a request for a reply, and reports whether the server has kept asking for too long.
+// again notes a request for a reply, and reports whether the server has kept asking for too long.
 func (n *shutdownDetector) again(now time.Time, at LSN) bool {
 	if now.Sub(n.last) > 3*shutdownPause || at != n.at {
 		n.since, n.at = now, at

@@ -12,9 +12,9 @@ import (
 // PermanentError ends the stream, since a retry can't help: wrong credentials, privileges or configuration, or a
 // message that can't be decoded. Run returns no other type. Test with errors.As.
 //
-// The caller decides what follows. It can refuse to start, since the person who mistyped a password is still watching.
-// Or it can go on without the stream, by sweeping, and call Run again from time to time. Each call of Run also drops a
-// slot that retains more than Config.MaxRetainedWAL.
+// The caller decides what to do next. At startup it can exit, since the person who mistyped a password is still
+// watching. Or it can go on without the stream, by polling, and call Run again from time to time. Each call of Run also
+// drops a slot that retains more than Config.MaxRetainedWAL.
 type PermanentError struct {
 	Err  error
 	Hint string // what to do next
@@ -44,7 +44,7 @@ var (
 	errRetainedWAL = errors.New("the slot retains more write-ahead log than replication.max_retained_wal allows")
 )
 
-// The SQLSTATEs that mean something here.
+// The SQLSTATEs that this package tests for.
 const (
 	protocolViolation  = "08P01"
 	undefinedDatabase  = "3D000"
@@ -59,7 +59,7 @@ const (
 
 // hints lists the SQLSTATEs, or their classes, that a retry can't fix. All other errors are retried.
 var hints = []struct{ state, hint string }{
-	{"28", ""}, // pgerr has the hint, as for every connection
+	{"28", ""}, // pgerr.Fix has the hint, as for any other connection
 	{undefinedDatabase, ""},
 	{insufficientRights, "give the role the attribute REPLICATION, or the provider's role for it (rds_replication, …)"},
 	{limitExceeded, "raise max_replication_slots, or drop slots that nobody reads"},
@@ -76,7 +76,7 @@ func classify(err error) error {
 			"otherwise drop the slot with `weir slot drop`, and weir creates a new one; meanwhile weir polls, and no item is lost")
 	}
 	if errors.Is(err, errPositionStore) {
-		return err // its SQLSTATEs come from another connection
+		return err // its SQLSTATE is from another connection, so the hints don't apply
 	}
 	for _, h := range hints {
 		if pgerr.Is(err, h.state) {

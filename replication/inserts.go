@@ -6,10 +6,12 @@ import (
 	"fmt"
 )
 
-// This file decides whether the stream also reads the inserts into the application's tables. They only wake
-// subscriptions, which poll without them. So the stream leaves them out wherever they could make it fail.
+// This file decides whether the stream also reads the inserts into the application's tables. Those inserts only wake
+// weir's table subscriptions, which otherwise poll. So the stream leaves the inserts out whenever reading them could
+// make it fail.
 
-// insertsPublication has the tables whose inserts wake a relay. weir migrate up creates it if there are subscriptions.
+// insertsPublication has the tables whose inserts wake a relay. weir migrate up creates it if there are table
+// subscriptions.
 const insertsPublication = "weir_inserts"
 
 // errInsertsReadable ends a session that began without insertsPublication, so that the next one reads it.
@@ -17,9 +19,10 @@ var errInsertsReadable = errors.New("the slot can read the publication " + inser
 
 // insertsReadableSQL asks whether the slot $1 can read the publication $2 together with $3.
 //
-// The server decodes each change with the catalog of its time, and fails if that lacks a publication. No such catalog is
-// older than the slot's catalog_xmin. An age below 0 is that of a row that was frozen long ago. The server also fails
-// for a table that has different lists of columns in two publications.
+// The server decodes each change with the catalog as it was at the time of the change, and fails if the publication
+// didn't exist then. The slot never uses a catalog from before its catalog_xmin, so the publication must be older than
+// that. A negative age means that its row was frozen long ago. The server also fails if a table has different column
+// lists in the two publications.
 const insertsReadableSQL = `
 SELECT EXISTS (
        SELECT
@@ -33,7 +36,7 @@ SELECT EXISTS (
                            WHERE ours.prpubid = p.oid AND other.pubname = $3::text::name
                              AND ours.prattrs::text IS DISTINCT FROM theirs.prattrs::text))`
 
-// insertsReadable reports whether somebody wants the inserts, and the slot can read them.
+// insertsReadable reports whether OnInsert is set, and the slot can read insertsPublication.
 func (c Config) insertsReadable(ctx context.Context, db DB) (readable bool, err error) {
 	if c.OnInsert == nil {
 		return false, nil

@@ -19,7 +19,7 @@ type DB interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// brief limits the time of a command that waits for nobody.
+// brief limits the time of a command that doesn't wait for locks or for other transactions.
 func brief(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, 15*time.Second)
 }
@@ -34,24 +34,25 @@ type SlotInfo struct {
 	Active    bool   `json:"active"`
 	ActivePID int32  `json:"active_pid"`
 	Confirmed LSN    `json:"confirmed"`  // confirmed_flush_lsn; 0 while the slot is being created
-	ServerLSN LSN    `json:"server_lsn"` // the end of the server's log
-	// Unconfirmed is the size of the log written since Confirmed. It isn't the relay's lag: a relay that has read
-	// everything confirms it only from time to time, and rarely while the outbox is idle.
+	ServerLSN LSN    `json:"server_lsn"` // the end of the server's WAL
+	// Unconfirmed is the size of the WAL written since Confirmed. It isn't the relay's lag: even a relay that has read
+	// everything confirms its position only from time to time, and rarely while the outbox is idle.
 	Unconfirmed   int64      `json:"unconfirmed_bytes"`
-	RetainedBytes int64      `json:"retained_bytes"` // log that the slot keeps on disk: restart_lsn to ServerLSN
+	RetainedBytes int64      `json:"retained_bytes"` // WAL that the slot keeps on disk: restart_lsn to ServerLSN
 	SafeBytes     *int64     `json:"safe_bytes"`     // safe_wal_size; nil: no limit is set, or the slot is lost
 	WALStatus     string     `json:"wal_status"`     // reserved, extended, unreserved or lost
-	InactiveSince *time.Time `json:"inactive_since"` // 17 and newer; nil while active
-	Invalidation  string     `json:"invalidation"`   // invalidation_reason, 17 and newer
-	Failover      bool       `json:"failover"`       // 17 and newer
+	InactiveSince *time.Time `json:"inactive_since"` // Postgres 17 and newer; nil while active
+	Invalidation  string     `json:"invalidation"`   // invalidation_reason, Postgres 17 and newer
+	Failover      bool       `json:"failover"`       // Postgres 17 and newer
 }
 
-// Lost reports whether the slot can no longer be read: the server removed log that it needs, or invalidated it.
+// Lost reports whether the slot can no longer be read: the server removed WAL that the slot needs, or invalidated it.
 func (s SlotInfo) Lost() bool {
 	return s.Exists && (s.WALStatus == "lost" || s.Invalidation != "")
 }
 
-// inspectSQL reads the columns that only newer servers have from the row as JSON, in which a missing one is NULL.
+// inspectSQL reads the columns that only newer servers have through to_jsonb, so that a missing column is NULL, not an
+// error.
 const inspectSQL = `
 WITH server AS (
     SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END AS lsn
@@ -81,7 +82,7 @@ func Inspect(ctx context.Context, db DB, slot string) (SlotInfo, error) {
 	return info, err
 }
 
-// inspect also returns synchronous_standby_names, if the slot exists. A stream watches both.
+// inspect is Inspect, but also returns synchronous_standby_names if the slot exists. watchSlot needs both.
 func inspect(ctx context.Context, db DB, slot string) (info SlotInfo, standbyNames string, err error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -100,13 +101,13 @@ func inspect(ctx context.Context, db DB, slot string) (info SlotInfo, standbyNam
 	return info, standbyNames, nil
 }
 
-// promoted is the reason in a history file if a standby was promoted. After a recovery to a target, the reason names
-// the target.
+// promoted is the reason that a timeline history file gives if a standby was promoted. After a point-in-time recovery,
+// the reason names the recovery target instead.
 const promoted = "no recovery target specified"
 
-// TimelineReason returns why the server left the timeline since, which is written as eight hexadecimal digits: "no
-// recovery target specified" after a promotion, or the target of a recovery. If the timeline changed several times, a
-// target takes precedence. It opens a replication connection.
+// TimelineReason returns why the server switched away from the timeline in since, which has eight hexadecimal digits.
+// The reason is "no recovery target specified" after a promotion, or else the target of a point-in-time recovery. If
+// the timeline changed several times, a target takes precedence. TimelineReason opens a replication connection.
 func TimelineReason(ctx context.Context, config Config, since string) (string, error) {
 	was, err := strconv.ParseUint(since, 16, 32)
 	if err != nil {
@@ -131,8 +132,8 @@ func TimelineReason(ctx context.Context, config Config, since string) (string, e
 	return timelineReason(string(history.Content), was), nil
 }
 
-// timelineReason reads a history file, which has a line for each timeline that was left: its number, the position, and
-// the reason.
+// timelineReason reads a timeline history file, which has a line for each earlier timeline: its number, the position at
+// which it ended, and the reason.
 func timelineReason(history string, since uint64) string {
 	reason := ""
 	for line := range strings.Lines(history) {

@@ -6,43 +6,46 @@ import (
 	"github.com/jackc/pglogrepl"
 )
 
-// The lag is the age of the oldest position in the log that the stream hasn't passed. The log has no time for most of
-// its positions, so the stream keeps marks: where the log ended at some times.
+// The lag is the age of the oldest WAL position that the stream hasn't received yet. Most positions have no timestamp
+// in the WAL, so the stream keeps samples of where the WAL ended at known times.
 
 // LSN is a position in the write-ahead log: an unsigned 64-bit byte offset, printed as X/X.
 type LSN = pglogrepl.LSN
 
-// mark says that the log had reached end at a time.
+// mark says that the WAL had reached the position end at the time at.
 type mark struct {
 	end LSN
 	at  time.Time
 }
 
-// A server flushes whole pages in the background, which may end within a record. No stream can pass such a position
-// until more is flushed, and on a quiet server that takes many seconds.
+// A server flushes whole WAL pages in the background, so the flushed WAL may end in the middle of a record. No stream
+// can reach such a position until more is flushed, which takes many seconds on a quiet server. So a sample at a page
+// boundary counts as passed once the stream is within one record of it.
 const (
 	walPage       = 8192
-	recordLongest = 4 * walPage // of ordinary ones
+	recordLongest = 4 * walPage // the longest ordinary record
 )
 
 func (m mark) passed(received LSN) bool {
 	return m.end <= received || m.end%walPage == 0 && m.end-received < recordLongest
 }
 
-// marksApart is the least time between two marks, as a part of the lag. So a lag of a month has a few thousand marks.
+// marksApart thins out the samples: two of them are at least 1/256 of the lag apart. So even a lag of a month has
+// only a few thousand samples.
 const marksApart = 256
 
 // lag has what one stream knows about the age of its position.
 //
-// Invariant: marks ascend, and none of them is passed.
+// Invariant: samples ascend, and the stream has passed none of them.
 type lag struct {
 	received LSN
 	marks    []mark
 	current  time.Time // everything written before this has been received
 	commit   time.Time // of the transaction that is being received; zero if there is none
 
-	// The log from resumed to began was written before the stream's start, at times that only its commits tell. It counts
-	// as written at an even rate. resumed.at is zero if that time is unknown.
+	// The WAL from resumed to began was written before the stream started, so it has no samples, only the times of its
+	// commits. Between those, it is assumed to have been written at an even rate. resumed.at is zero if that time is
+	// unknown.
 	resumed, began mark
 }
 

@@ -14,16 +14,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Only one process at a time may read the slot. This file waits for the lock that decides which.
+// Only one process at a time, the leader, may read the slot. This file elects the leader with a lock. Here, a standby
+// is a process that waits to become the leader, not a Postgres standby.
 
-// standbyPause is the time between two attempts of a standby to lead.
+// standbyPause is the time between two attempts of a standby to become the leader.
 const standbyPause = time.Second
 
-// acquire waits until nobody else has the slot. It returns a connection that holds the lock, and the slot as it is
-// then.
+// acquire waits until nobody else has the slot. It returns a connection that holds the lock, and the slot's state at
+// that time.
 //
-// A standby waits on an ordinary connection: a server has few replication connections (max_wal_senders), and those who
-// wait must not take them from those who stream.
+// A standby waits on an ordinary connection. A server allows only a few replication connections (max_wal_senders), and
+// waiting processes must not use them up.
 func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 	var standby *pgx.Conn
 	defer func() { hangUp(standby) }()
@@ -50,7 +51,7 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 			s.log.Info("replication: standing by", "reason", reason)
 		}
 		s.state.enterWithLag(Standby, reason, unread)
-		if unread { // a sighting can't tell when a relay has taken the slot
+		if unread { // the slot is in use already, so SawSlot can't show that a relay has taken it
 			err = wait.For(ctx, machine.Jitter(standbyPause))
 		} else {
 			err = s.standBy(ctx)
@@ -61,11 +62,12 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 	}
 }
 
-// standbyLongest is how long a standby relies on SawSlot before it uses its own connection again.
+// standbyLongest is how long a standby relies on SawSlot before it checks the slot on its own connection again.
 const standbyLongest = time.Minute
 
-// SawSlot tells the stream whether a process reads its slot now. A standby that hears so each second doesn't ask the
-// server itself, and tries to take over as soon as the slot is free. It is safe for concurrent use.
+// SawSlot tells the stream whether some process is reading its slot now. As long as this is called every second with
+// true, a standby needn't query the server itself. It tries to take over as soon as a call says that the slot is free.
+// SawSlot is safe for concurrent use.
 func (s *Stream) SawSlot(inUse bool) {
 	select {
 	case s.sightings <- inUse:
@@ -73,7 +75,7 @@ func (s *Stream) SawSlot(inUse bool) {
 	}
 }
 
-// standBy waits until it is time for the next attempt to lead.
+// standBy waits until it is time for the next attempt to become the leader.
 func (s *Stream) standBy(ctx context.Context) error {
 	pause := time.NewTimer(machine.Jitter(standbyPause))
 	defer pause.Stop()
@@ -96,9 +98,11 @@ func (s *Stream) standBy(ctx context.Context) error {
 	return nil
 }
 
-// taken returns why the slot isn't available now, or "" if it looks free. unread reports that no relay gets its changes.
+// taken returns why the slot isn't available now, or "" if it looks free. unread reports that the slot is taken, but
+// no relay receives its changes.
 //
-// THE ORDER: slot, lock. A relay takes the lock before the slot, so a reader without the lock isn't a relay.
+// THE ORDER: read the slot's state, then the lock's holder. A relay takes the lock before the slot, so in this order a
+// process that has the slot without the lock can't be a relay.
 func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, unread bool, err error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -112,7 +116,7 @@ func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, u
 	}
 	s.state.sawSlot(slot)
 	if err := own(s.config.Slot, slot, standby.Config().Database); err != nil {
-		return "", false, err // waiting for it would never end
+		return "", false, err // it isn't weir's slot, so waiting for it would never end
 	}
 	if s.walsender != h.PID && s.walsender != slot.ActivePID {
 		s.walsender = 0
@@ -121,7 +125,7 @@ func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, u
 	case s.walsender != 0:
 		return fmt.Sprintf("the server's process %d still has the slot, for an earlier connection of this relay", s.walsender), true, nil
 	case h.Relay:
-		s.recreateFor = "" // the leader sees to that
+		s.recreateFor = "" // replacing the slot is now up to the leader
 		return fmt.Sprintf("another process leads: %v", h), false, nil
 	case !slot.Active:
 		return "", false, nil
@@ -136,10 +140,12 @@ func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, u
 	return fmt.Sprintf("the slot is in use by pid %d, which is no relay", slot.ActivePID), true, nil
 }
 
-// lockSlot names the temporary slot that takes the place of a slot's lock.
+// lockSlot returns the name of the temporary slot that serves as the lock if the advisory lock can't: see
+// connection.lock.
 func lockSlot(slot string) string { return fmt.Sprintf("%.58s_lock", slot) }
 
-// seize opens a replication connection and takes the lock. It returns a nil connection if somebody else was faster.
+// seize opens a replication connection and takes the lock. It returns a nil connection if another process was
+// faster.
 func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
 	c, err := open(ctx, s.config)
 	if err != nil {
@@ -159,12 +165,12 @@ func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
 	return nil, SlotInfo{}, err
 }
 
-// lock takes the lock under which a process judges, creates, drops and reads the slot. It returns false if another
-// process has it. The slot alone can't serve as the lock, since nobody reads it while its first counts are taken. A
-// standby tries again and again instead of waiting for the lock, since a waiting statement holds back vacuum.
+// lock takes the lock that a process must hold to check, create, drop or read the slot. It returns false if another
+// process has the lock. The slot alone can't serve as the lock, since a new slot isn't active while the table is being
+// counted. A standby polls for the lock instead of waiting for it, since a waiting statement holds back vacuum.
 //
-// Any role can take an advisory lock. If a role that can't be a relay holds it, relays elect the leader by a temporary
-// slot instead: only a role with REPLICATION can create one, and it ends with its connection.
+// Any role can take an advisory lock. If a role that can't be a relay holds it, relays use a temporary slot as their
+// lock instead: only a role with REPLICATION can create one, and it is dropped when its connection ends.
 func (c *connection) lock(ctx context.Context) (bool, error) {
 	ctx, cancel := brief(ctx)
 	defer cancel()
@@ -203,8 +209,9 @@ func (h holder) String() string {
 	return fmt.Sprintf("pid %d, role %s, %s", h.PID, h.Role, h.Application)
 }
 
-// holderSQL reads only what every role may read. On managed servers REPLICATION is a role, and its members may stream.
-// A holder that pg_stat_activity lacks has only just come or gone: it passes for a relay until the next try.
+// holderSQL reads only catalogs that every role may read. Managed servers have a role such as rds_replication instead
+// of the attribute REPLICATION, so its members count as relays. A holder that is missing from pg_stat_activity has only
+// just connected or disconnected, and counts as a relay until the next try.
 const holderSQL = `
 SELECT l.pid, coalesce(r.rolname, '')::text, coalesce(a.application_name, ''),
        coalesce(a.pid IS NULL OR r.rolsuper OR r.rolreplication OR r.rolname = current_user

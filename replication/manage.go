@@ -43,7 +43,8 @@ func Drop(ctx context.Context, config Config) error {
 	})
 }
 
-// releaseWait bounds the wait for the slot's lock. The server releases it only a moment after its holder has hung up.
+// releaseWait bounds the wait for the slot's lock. The server needs a moment to release it after its holder has
+// disconnected.
 const releaseWait = 3 * time.Second
 
 // manage runs do under the lock of the slot.
@@ -88,7 +89,7 @@ func manage(ctx context.Context, config Config, do func(*connection, Source, Slo
 	return do(c, source, slot)
 }
 
-// Probe connects as Run does. It returns the log, the user and the database that the URL leads to.
+// Probe connects as Run does. It returns the Source, the user and the database that the URL leads to.
 func Probe(ctx context.Context, config Config) (source Source, user, database string, err error) {
 	config = config.withDefaults()
 	c, err := open(ctx, config)
@@ -99,7 +100,7 @@ func Probe(ctx context.Context, config Config) (source Source, user, database st
 	if source, err = c.identify(ctx); err != nil {
 		return Source{}, "", "", classify(err)
 	}
-	standby, err := connect.DirectAsLogin(ctx, config.URL, nil, nil) // a connection limit of the role counts only this kind
+	standby, err := connect.DirectAsLogin(ctx, config.URL, nil, nil) // a role's connection limit only counts ordinary ones
 	if err != nil {
 		return Source{}, "", "", classify(config.unreachable(fmt.Errorf("the ordinary connection of a standby: %w", err)))
 	}
@@ -115,7 +116,8 @@ type Rehearsal struct {
 	Full bool
 	// Waited reports that the slot wasn't created in time: the server still waits for running transactions.
 	Waited bool
-	// Standby is set if nothing was tried, since a relay would poll. It is an error, whose Fix says what to do.
+	// Standby is set if nothing was tried, because synchronous_standby_names matches the stream, and so a relay would
+	// poll. Its method Fix says what to do.
 	Standby *standbyError
 }
 

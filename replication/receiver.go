@@ -27,22 +27,22 @@ type receiver struct {
 	state     *state
 	decoder   *pgoutput.Decoder
 
-	received  LSN       // everything that ended before it has been handed over
-	confirmed LSN       // what the server was told last, and durable in the position store
+	received  LSN       // the handler has everything that ended before this position
+	confirmed LSN       // the position last sent to the server; durable in the position store
 	commit    time.Time // of the latest transaction, by the server's clock
-	open      time.Time // the same by this process's clock, until that transaction has been received
+	open      time.Time // the same by this process's clock; zero once that transaction is complete
 
-	due     time.Time // when the next status update goes out
-	told    time.Time // when the latest one went out
-	heard   time.Time // when the latest message had been dealt with, or a part of one came
-	partial int       // bytes of a message that is not whole yet
+	due     time.Time // when the next status update is sent
+	told    time.Time // when the latest status update was sent
+	heard   time.Time // when the latest message was handled, or a part of one arrived
+	partial int       // bytes received of a message that isn't complete yet
 	asked   shutdownDetector
 	warned  string // the server's latest warning
 }
 
 // run receives until the connection or ctx ends. It never returns nil.
 //
-// It checks the clock after every message, not only if there is none, so that it sends status updates even while
+// It checks the clock after every message, not only when it is idle, so that it sends status updates even while
 // transactions arrive faster than it handles them.
 func (r *receiver) run(ctx context.Context) error {
 	now := time.Now()
@@ -63,7 +63,7 @@ func (r *receiver) run(ctx context.Context) error {
 		if message == nil {
 			now = time.Now()
 			if n := r.wire.frontend.ReadBufferLen(); n != r.partial {
-				r.partial, r.heard = n, now // a long message over a slow line is no silence
+				r.partial, r.heard = n, now // a long message is arriving slowly, so the server isn't silent
 			}
 			if silent := now.Sub(r.heard); silent > r.config.silence() {
 				return fmt.Errorf("%w for %v", errSilent, silent.Round(time.Millisecond))
@@ -82,8 +82,8 @@ func (r *receiver) run(ctx context.Context) error {
 	}
 }
 
-// tell sends a status update, and asks for a reply. The reply says how far the server has read its log, even if that
-// had no changes for weir. So the position advances in a busy database whose outbox is idle.
+// tell sends a status update, and asks for a reply if reply is true. The reply says how far the server has read
+// its WAL, even if that WAL had no changes for weir. So the position advances in a busy database whose outbox is idle.
 func (r *receiver) tell(now time.Time, reply bool) error {
 	r.confirmed = max(r.confirmed, min(r.positions.Confirmed(), r.received))
 	r.told, r.due = now, now.Add(r.config.statusEvery())
@@ -110,8 +110,9 @@ func (r *receiver) message(message pgproto3.BackendMessage) error {
 	return &pgoutput.DecodeError{Message: "stream", Field: "message", Need: "CopyData", Got: fmt.Sprintf("%T", message)}
 }
 
-// notice ends the stream if the server skips a publication. Other warnings have the same SQLSTATE, such as that about an
-// absent standby of synchronized_standby_slots, and messages are translated. So the server's routine decides.
+// notice ends the stream if the server warns that it skips a publication. It recognises that warning by the name of the
+// server's routine, because messages may be translated, and other warnings have the same SQLSTATE, such as the one
+// about a missing standby in synchronized_standby_slots.
 func (r *receiver) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == notInState && n.Routine == "LoadPublications" {
 		return fmt.Errorf("%w: %s", errUnpublished, n.Message)
@@ -177,8 +178,9 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	return nil
 }
 
-// keepalive handles a message that says how far the server has read. Within a transaction, that isn't a position from
-// which the stream can continue. Outside of one, the handler has had everything before it.
+// keepalive handles a message that says how far the server has read its WAL. Between transactions, the handler has
+// everything before that position, so received advances to it. Within a transaction it doesn't, since the stream
+// couldn't resume from there.
 func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 	r.wire.pace.caughtUp()
 	if !r.decoder.InTransaction() {
@@ -193,16 +195,16 @@ func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 	if r.asked.again(now, r.received) {
 		return errStopping
 	}
-	// At once, unless the server has been answered just now.
+	// Reply at once, but no sooner than shutdownPause after the previous reply.
 	if next := r.told.Add(shutdownPause); next.Before(r.due) {
 		r.due = next
 	}
 	return nil
 }
 
-// finish ends a stream in order: it saves the last position, reports it to the server, and closes the connection.
+// finish ends a stream cleanly: it saves the last position, reports it to the server, and closes the connection.
 //
-// THE ORDER: flush, status, CopyDone.
+// THE ORDER: flush the position store, send the status update, send CopyDone.
 func (r *receiver) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.FlushTimeout)
 	defer cancel()

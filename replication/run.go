@@ -18,7 +18,7 @@ import (
 // Run reads the slot until ctx ends, and reconnects after failures. It returns nil after the last flush and status
 // update, or a *PermanentError; it retries after all other errors.
 //
-// If the handler has had Started, it has Stopped before Run returns.
+// If Run has called the handler's Started, it calls Stopped before it returns.
 func (s *Stream) Run(ctx context.Context) error {
 	if err := s.config.check(); err != nil {
 		return permanent(err, "correct the configuration")
@@ -72,27 +72,27 @@ func (s *Stream) Run(ctx context.Context) error {
 	}
 }
 
-// retires reports whether a stream has ended because its server gives up being the primary.
+// retires reports whether a stream has ended because its server is giving up the role of the primary.
 func retires(err error) bool {
 	return errors.Is(err, errEnded) || errors.Is(err, errStopping) || errors.Is(err, connect.ErrFenced)
 }
 
-// permanent reports whether err ends Run. It notes whether the next session has to replace the slot.
+// permanent reports whether err ends Run. It also sets recreateFor if the next session has to replace the slot.
 func (s *Stream) permanent(err error) bool {
 	var p *PermanentError
 	switch {
 	case s.connected && errors.As(err, new(*pgconn.ParseConfigError)):
-		return false // the URL has worked, so a file that it names is being replaced
+		return false // the URL has worked before, so a file that it names is probably being replaced
 	case errors.As(err, &p):
 		if errors.Is(err, errIncomplete) && !s.streamed.IsZero() {
-			s.recreateFor = ReasonPublication // changes that it left out were not counted
+			s.recreateFor = ReasonPublication // the counts lack the changes that the publication left out
 		}
 		return true
 	case errors.Is(err, errRetainedWAL):
 		s.recreateFor = ReasonRetainedWAL
 	case errors.Is(err, errUnpublished), pgerr.State(err) == undefinedObject && !s.streamed.IsZero():
-		// The session had checked that the publication exists. So the slot begins before it was created, and reads with
-		// the catalog of that time: only a new slot sees the publication.
+		// The session had checked that the publication exists. So the slot must begin before the publication was
+		// created, and decodes with the catalog of that time. Only a new slot can see the publication.
 		s.recreateFor = ReasonPublication
 	}
 	return false
@@ -115,9 +115,10 @@ func (s *Stream) runSession(ctx context.Context) error {
 	return classify(err)
 }
 
-// watchSlot checks the slot and the publication every StatusInterval, on another connection. It returns an error if the
-// slot retains too much, if the publication leaves something out, or if synchronous_standby_names matches the stream,
-// which the stream itself would never show.
+// watchSlot checks the slot and the publication every StatusInterval, on another connection, for problems that the
+// stream itself would never show. It returns an error if the slot retains too much WAL, if the publication leaves
+// something out, or if synchronous_standby_names matches the stream. It also returns one if a new session could read
+// insertsPublication.
 func (s *Stream) watchSlot(ctx context.Context) error {
 	return wait.Until(ctx, s.config.StatusInterval, func() (bool, error) {
 		info, standbyNames, err := inspect(ctx, s.config.DB, s.config.Slot)
@@ -151,15 +152,17 @@ func (c Config) backoff(failures int) time.Duration {
 	return machine.Policy{BackoffBase: c.BackoffMin, BackoffMax: c.BackoffMax}.Backoff(failures + 1)
 }
 
-// Compare tells the stream that the server had flushed its log up to end, at a time by this process's clock. The lag
-// is too low by at most the time between two calls. With Config.DB, the stream finds that out every StatusInterval.
+// Compare tells the stream that the server had flushed its WAL up to end at the time at, by this process's clock. The
+// stream measures its lag from these samples, so the lag is too low by at most the time between two calls. If Config.DB
+// is set, the stream also takes a sample itself every StatusInterval.
 func (s *Stream) Compare(end LSN, at time.Time) {
 	s.state.mu.Lock()
 	defer s.state.mu.Unlock()
 	s.state.compare(end, at)
 }
 
-// Lag returns Status.LagSeconds while the stream is streaming, and a time up to which it has passed all of the log.
+// Lag returns the lag, which equals Status.LagSeconds while the stream is streaming. The stream has received all WAL
+// that was written before the time current.
 func (s *Stream) Lag() (lag time.Duration, current time.Time) {
 	s.state.mu.Lock()
 	defer s.state.mu.Unlock()

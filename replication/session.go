@@ -14,9 +14,10 @@ import (
 
 // session acquires the slot, and streams from it until the connection or ctx ends.
 //
-// THE ORDER: lock, limit, publication, slot, position, stream. Only the holder of the lock may judge and drop a slot. A
-// slot that retains too much is dropped even if nothing can be streamed. The publication must exist before the slot,
-// which reads with the catalog of its own time.
+// THE ORDER: take the lock, enforce the WAL limit, check the publication, check or create the slot, get the position,
+// stream. The lock comes first, since only its holder may check and drop a slot. The limit comes next, so that a slot
+// that retains too much is dropped even if nothing can be streamed. The publication must exist before the slot is
+// created, since a slot decodes each change with the catalog as it was at the time.
 func (s *Stream) session(ctx context.Context) error {
 	c, slot, err := s.acquire(ctx)
 	if err != nil {
@@ -74,7 +75,7 @@ func (s *Stream) position(ctx context.Context, c *connection, source Source, slo
 	return s.recreate(ctx, c, source, slot, reason)
 }
 
-// unusable returns why the stream can't go on from at with this slot, or "" if it can.
+// unusable returns why this slot can't be streamed from the position at, or "" if it can.
 func (s *Stream) unusable(source Source, slot SlotInfo, at LSN) string {
 	switch {
 	case s.recreateFor != "":
@@ -135,7 +136,7 @@ func (s *Stream) recreate(ctx context.Context, c *connection, source Source, slo
 	return at, nil
 }
 
-// stream reads from at until the connection or ctx ends. It never returns nil.
+// stream reads the slot from the position at, until the connection or ctx ends. It never returns nil.
 func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LSN) error {
 	publications, err := s.choosePublications(ctx, c.pg)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 
 // This file creates, checks and drops the replication slot and its publication.
 
-// own returns an error if the slot isn't weir's, or belongs to another database, whose relay is another one. All
-// databases of a server share the names of their slots.
+// own returns an error if the slot isn't weir's, or if it belongs to another database, and so to another
+// relay. Slot names are shared by all databases of a server.
 func own(name string, slot SlotInfo, database string) error {
 	const hint = "set replication.slot to another slot name, one that nothing else on this server uses"
 	switch {
@@ -34,11 +34,11 @@ func own(name string, slot SlotInfo, database string) error {
 	return nil
 }
 
-// create creates the slot and counts the table at its beginning. It waits until every transaction that is running now
-// has ended.
+// create creates the slot, and counts the table as of the slot's start. It waits until every transaction that is
+// running now has ended.
 //
-// THE ORDER: the snapshot that CREATE_REPLICATION_SLOT exports lives until the connection's next command, so the
-// connection stays idle until Reset has had time to import it.
+// THE ORDER: the snapshot that CREATE_REPLICATION_SLOT exports can be imported only until the connection's next
+// command. So the connection must stay idle until PositionStore.Reset has had time to import it.
 func (c *connection) create(ctx context.Context, positions PositionStore, source Source) (LSN, error) {
 	made, err := pglogrepl.ParseCreateReplicationSlot(c.pg.PgConn().Exec(ctx, c.createCommand(source.Slot)))
 	if err != nil {
@@ -55,12 +55,13 @@ func (c *connection) create(ctx context.Context, positions PositionStore, source
 	return at, nil
 }
 
-// exportFor is how long a snapshot stays exported. That is an open transaction, which the server ends after twice as
-// long, so that a frozen relay doesn't keep it.
+// exportFor is how long a snapshot stays exported. The export is an open transaction. So that a frozen relay can't keep
+// it open, open has the server end the session after twice this time.
 const exportFor = connect.BriefWait
 
-// whileExported runs count. If that takes long, it ends the export meanwhile, and so keeps the connection and its lock.
-// A transaction that has imported the snapshot keeps it.
+// whileExported runs count. If count takes longer than exportFor, whileExported ends the export with an empty command,
+// so that the server doesn't close the connection and release its lock. A transaction that has already imported the
+// snapshot isn't affected.
 func (c *connection) whileExported(ctx context.Context, count func() error) error {
 	counting, counted := context.WithCancel(ctx)
 	var ending crash.Group
@@ -76,8 +77,8 @@ func (c *connection) whileExported(ctx context.Context, count func() error) erro
 	return count()
 }
 
-// createCommand returns the command that creates the slot. From Postgres 17 on, the server keeps a copy on its
-// standbys.
+// createCommand returns the command that creates the slot. From Postgres 17 on it asks for a failover slot, which
+// standbys can synchronise.
 func (c *connection) createCommand(slot string) string {
 	options := "SNAPSHOT 'export'"
 	if c.version >= 170000 {
@@ -102,17 +103,17 @@ const (
 	ReasonFirst       = "first"          // neither a slot nor a position exists: weir is new here
 	ReasonMissing     = "slot_missing"   // dropped, or not synchronised to the standby that is now the primary
 	ReasonLost        = "slot_lost"      // the server removed WAL that the slot needs, or invalidated the slot
-	ReasonUncounted   = "no_position"    // the position store has no position in this log
+	ReasonUncounted   = "no_position"    // the position store has no position in this WAL
 	ReasonAhead       = "slot_ahead"     // somebody moved the slot past the counted position
-	ReasonRewound     = "log_rewound"    // the log ends before the counted position: an old copy of the server runs
+	ReasonRewound     = "log_rewound"    // the WAL ends before the counted position: an old copy of the server runs
 	ReasonSystem      = "other_system"   // another server: restored, or the host name in the URL moved
 	ReasonTimeline    = "other_timeline" // a standby without a synchronised slot was promoted
 	ReasonPublication = "publication"    // the slot begins before its publication was created
-	ReasonUnreadable  = "unreadable"     // the server can't read the slot's log: files are missing or damaged
+	ReasonUnreadable  = "unreadable"     // the server can't read the slot's WAL: files are missing or damaged
 	ReasonRetainedWAL = "retained_wal"   // the slot retained more WAL than Config.MaxRetainedWAL
 )
 
-// Reasons returns those that Status.Recreations counts.
+// Reasons returns the reasons that Status.Recreations counts.
 func Reasons() []string {
 	return []string{ReasonMissing, ReasonLost, ReasonUncounted, ReasonAhead, ReasonRewound, ReasonSystem, ReasonTimeline,
 		ReasonPublication, ReasonUnreadable, ReasonRetainedWAL}

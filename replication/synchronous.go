@@ -14,14 +14,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Postgres takes any stream for a synchronous standby if synchronous_standby_names matches its
-// application_name, and its latest status update has a flushed position. Three rules keep weir out:
+// Postgres treats any stream as a synchronous standby if synchronous_standby_names matches its
+// application_name, and its latest status update has a flushed position. weir must never count as
+// one, and three rules ensure that:
 //
-//   - It doesn't stream while the setting matches. That is this file.
-//   - The setting may change at any time, so each flushed position is taken back at once: see
-//     wire.sendStatus. No commit waits for weir, even if the relay is frozen.
-//   - The position store commits synchronously. So the real standbys have what weir confirms, and
-//     no commit that still waits for them is released.
+//   - weir doesn't stream while the setting matches. This file enforces that.
+//   - The setting may change at any time, so weir withdraws each flushed position right after
+//     reporting it: see wire.sendStatus. So no commit waits for weir, even if the relay is frozen.
+//   - The position store commits synchronously, so the real standbys already have every position
+//     that weir confirms. A confirmation therefore never lets a commit return that should still
+//     wait for them.
 
 // standbyToken matches the names and the opening parenthesis of synchronous_standby_names.
 var standbyToken = regexp.MustCompile(`"(?:[^"]|"")*"|\(|[^\s,()"]+`)
@@ -72,13 +74,14 @@ func checkStandbyNames(ctx context.Context, db DB, application string) error {
 	return nil
 }
 
-// application returns the connection's application_name as the server has it: it shortens long ones.
+// application returns the connection's application_name as the server reports it, since the server
+// truncates long names.
 func (c *connection) application() string {
 	return c.pg.PgConn().ParameterStatus("application_name")
 }
 
-// giveWay returns a *standbyError if the stream must not begin. It then drops the slot, for which
-// the server would keep WAL that nobody reads.
+// giveWay returns a *standbyError if synchronous_standby_names matches the stream. It
+// then also drops the slot, since the server would keep WAL for it that nobody reads.
 func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) error {
 	application := c.application()
 	s.application.Store(&application)
@@ -95,8 +98,8 @@ func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) erro
 	return err
 }
 
-// stayAway returns when it is time for another session: if the setting no longer matches, if the
-// connection breaks, or if a slot exists that has to be dropped.
+// stayAway enters the mode Polling, and waits until it is time for another session:
+// when the setting changes, the connection breaks, or a slot exists that has to be dropped.
 func (s *Stream) stayAway(ctx context.Context, why *standbyError) {
 	reason := why.Error() + "; " + why.Fix()
 	if s.pollsFor != reason {

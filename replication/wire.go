@@ -24,10 +24,10 @@ import (
 type wire struct {
 	conn         net.Conn
 	frontend     *pgproto3.Frontend
-	pace         *pacer        // below conn; nil over a Unix socket
+	pace         *pacer        // the pacer below conn; nil over a Unix socket
 	writeTimeout time.Duration // for each write
 	until        time.Time     // the read deadline that is set
-	out          [2 * 39]byte  // status updates as they go out
+	out          [2 * 39]byte  // the buffer for the two status updates of sendStatus
 }
 
 func newWire(conn net.Conn, frontend *pgproto3.Frontend, config Config) *wire {
@@ -60,7 +60,7 @@ func (w *wire) receive(ctx context.Context, until time.Time) (pgproto3.BackendMe
 		}
 		w.until = until
 	}
-	// After the deadline is set, which may just have undone the interruption.
+	// Check ctx only now, because setting the deadline may have overwritten the one that interruptOn set.
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -102,11 +102,12 @@ func (w *wire) start(ctx context.Context, slot, publication string, at LSN) erro
 	}
 }
 
-// sendStatus tells the server that weir no longer needs the log before confirmed.
+// sendStatus tells the server that weir no longer needs the WAL before confirmed.
 //
-// That takes two status updates, in one write. The first moves the slot, which only a flushed position does. The second
-// has none, so that the stream can't be a synchronous standby. In between the stream may be one, so the first says that
-// next to nothing is written or applied: 0 would mean that it doesn't know.
+// It sends two status updates in one write. The first reports confirmed as flushed, since only a flushed position
+// advances the slot. The second reports no flushed position, so that the server can't treat the stream as a synchronous
+// standby. Between the two it might, so the first reports the position 1 as written and applied, which is too low to
+// satisfy any waiting commit. 0 wouldn't do, since it means "unknown".
 func (w *wire) sendStatus(now time.Time, confirmed LSN, reply bool) error {
 	b := appendStatus(w.out[:0], now, [3]LSN{1, confirmed, 1}, false)
 	b = appendStatus(b, now, [3]LSN{confirmed, 0, confirmed}, reply)
@@ -132,9 +133,9 @@ func appendStatus(b []byte, now time.Time, positions [3]LSN, reply bool) []byte 
 	return append(b, 0)
 }
 
-// end closes the stream and the session in order. It returns when ctx ends, or when the server has read everything and
-// closed the connection, so that the slot and its lock are free. It drops messages that still arrive: the server sends
-// them again.
+// end closes the stream and the session cleanly. It returns when ctx ends, or when the server has read everything and
+// closed the connection, so that the slot and its lock are free. It discards messages that still arrive, since the
+// server sends them again in the next session.
 func (w *wire) end(ctx context.Context) error {
 	until, _ := ctx.Deadline()
 	w.frontend.Send(&pgproto3.CopyDone{})

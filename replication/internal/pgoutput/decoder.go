@@ -22,7 +22,7 @@ type Decoder struct {
 	names     names
 	open      bool // between Begin and Commit
 
-	// changes is the memory of Event.Changes, reused for every message.
+	// changes backs Event.Changes, and is reused for every message.
 	changes []Change
 }
 
@@ -51,7 +51,7 @@ type Event struct {
 	Kind    EventKind
 	Commit  time.Time     // begin, commit: by the server's clock
 	End     pglogrepl.LSN // commit: where the transaction's record ends
-	Changes []Change      // change: one; several for an announcement
+	Changes []Change      // change: one, or several for an insert into weir.removals
 	Table   uint32        // foreign: the table's OID
 }
 
@@ -71,7 +71,7 @@ func (d *Decoder) add(kind Kind) *Change {
 	return &d.changes[len(d.changes)-1]
 }
 
-// names holds one string for each exporter, so that a change needn't allocate it.
+// names interns the exporters' names, so that decoding a change needn't allocate a string.
 type names map[string]string
 
 // namesLimit bounds the memory, since producers choose the names.
@@ -129,8 +129,9 @@ func (d *Decoder) message(c *reader, kind byte) Event {
 			d.relations[oid] = r
 		}
 	case 'Y', 'O', 'M':
-		// Type describes a type that isn't built in; weir reads none. Origin tells where a replicated transaction came
-		// from; its changes count all the same. Message: anybody may emit one, so weir doesn't trust it.
+		// These are ignored. Type describes a type that isn't built in, and weir reads no such column. Origin tells
+		// where a replicated transaction came from, but its changes count like any others. Any role may emit a Message,
+		// so weir doesn't trust one.
 	default:
 		c.fail("type", "one of B C I U D T M R Y O", fmt.Sprintf("%q", kind))
 	}
@@ -168,7 +169,8 @@ func (d *Decoder) commit(c *reader) Event {
 	return Event{Kind: CommitEvent, Commit: instant(commit), End: pglogrepl.LSN(end)}
 }
 
-// announcement reads an insert into removals, which becomes a Removed or Packed change for each exporter and state.
+// announcement reads an insert into weir.removals, and adds a Removed or Packed change for each exporter and state in
+// it.
 func (d *Decoder) announcement(c *reader, r *relation) {
 	content := c.valueAt(r, colRemoved)
 	c.end()

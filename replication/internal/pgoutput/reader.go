@@ -16,15 +16,16 @@ type Kind uint8
 
 // The kinds of changes of weir.deliveries.
 const (
-	Insert   Kind = iota + 1 // an item entered in State
+	Insert   Kind = iota + 1 // an item was inserted in State
 	Update                   // an item went from From to State
-	Delete                   // the row ID was deleted; the log doesn't tell its state
+	Delete                   // the row ID was deleted; the WAL doesn't have its state
 	Truncate                 // all rows were deleted
-	Removed                  // announced in the same transaction: Count rows of Exporter in State were deleted
-	Packed                   // announced: weir.packs has gained Count items of Exporter in State, or lost them if Count < 0
+	Removed                  // from weir.removals: this transaction deletes Count rows of Exporter in State
+	Packed                   // from weir.removals: weir.packs gains Count items of Exporter in State; negative if it loses them
 )
 
-// Change is one change of weir.deliveries, as the log has it. It decides nothing: it only tells where to look.
+// Change is one change of weir.deliveries, as read from the WAL. It only tells a relay which item to look at; the table
+// decides what happens.
 type Change struct {
 	Kind           Kind
 	ID             int64         // Insert, Update, Delete
@@ -132,6 +133,7 @@ const (
 // Timestamp returns t in microseconds since 2000-01-01, as the protocol sends it.
 func Timestamp(t time.Time) uint64 { return uint64(t.UnixMicro() - epoch) }
 
-// instant returns the time n microseconds after epoch. The greatest n means 'infinity', which postpones an item for
-// good, and the least '-infinity', at which an item is long due. Neither may become the zero time.
+// instant returns the time n microseconds after epoch, clamped to the years 1970 to 9999. The greatest n means
+// 'infinity', which postpones an item for ever, and the least means '-infinity', at which an item is long due. Clamping
+// keeps both from overflowing, or from being mistaken for the zero time.
 func instant(n int64) time.Time { return time.UnixMicro(min(max(n, -epoch), latest) + epoch).UTC() }

@@ -14,8 +14,8 @@ const Schema = "weir"
 const (
 	// deliveries is the table whose changes become events.
 	deliveries = "deliveries"
-	// removals is the table in which retention announces the rows that it deletes in the same transaction, since a
-	// Delete doesn't tell their state. Its column removed holds {"<exporter>": {"<state>": <count>}}.
+	// removals is the table in which a transaction announces how many rows of deliveries it deletes, since a Delete
+	// message doesn't have the row's state. Its column removed holds {"<exporter>": {"<state>": <count>}}.
 	removals = "removals"
 )
 
@@ -35,7 +35,7 @@ const (
 	colRemoved = -2 // the column removed of removals
 )
 
-// types has the OIDs of the columns' types, if values of another type could look the same.
+// types has the required type OID of those columns for which a value of another type could be misread without an error.
 var types = [colCount]uint32{colID: 20, colNextAttemptAt: 1184, colLeaseExpiresAt: 1184}
 
 // needs describes the values of each column, for errors.
@@ -102,7 +102,7 @@ func (r *relation) columnOf(name string) int {
 	return slices.Index(columns, name) // -1 is colOther
 }
 
-// insert returns the row's table if that isn't weir's, and otherwise nil.
+// insert reads an Insert message. It returns the row's table if that isn't weir's, and otherwise nil.
 func (d *Decoder) insert(c *reader) (foreign *relation) {
 	switch r := d.known(c); {
 	case c.err != nil:
@@ -140,7 +140,7 @@ func (d *Decoder) update(c *reader) {
 	c.end()
 }
 
-// delete reads only the id. A key has nothing else, and an old row version needn't have more.
+// delete reads a Delete message. It reads only the id, since the message may have no other column.
 func (d *Decoder) delete(c *reader) {
 	r := d.known(c)
 	if c.err != nil || r.foreign {
@@ -177,7 +177,7 @@ func (c *reader) marker(want byte) {
 	}
 }
 
-// complete fails unless the value of every column is known.
+// complete fails unless given, the result of Decoder.tuple, has the bit of every column.
 func complete(c *reader, given uint) {
 	for column, name := range columns {
 		if given&(1<<column) == 0 {

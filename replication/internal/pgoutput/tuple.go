@@ -8,8 +8,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// tuple reads the values of one version of a row into x. If a value is sent as "unchanged" (TOAST), x keeps the one
-// that it has. It has one if the table's replica identity is full: the old row version came first.
+// tuple reads the values of one version of a row into x. If a TOASTed value is sent as "unchanged", x keeps the value
+// that it has. With REPLICA IDENTITY FULL, that is the value from the old row version, which was read into x first.
 //
 // given has a bit for each column whose value is known. tuple returns it with the bits of this row version added.
 func (d *Decoder) tuple(c *reader, r *relation, x *Change, given uint) uint {
@@ -39,8 +39,8 @@ func (c *reader) columnsOf(r *relation) []int {
 	return r.columns
 }
 
-// value reads the next value of a row version, and its kind: n is NULL, u unchanged, b binary. The server sends text,
-// t, for types without a binary form, which weir doesn't read.
+// value reads the next value of a row version, and its kind: n is NULL, u unchanged, b binary. The server sends t
+// (text) for types without a binary form, which is an error unless weir ignores the column.
 func (c *reader) value(column int) (kind byte, value []byte) {
 	switch kind = c.uint8("kind of value"); kind {
 	case 'n', 'u':
