@@ -1,5 +1,5 @@
-// Package outbox, for applications, writes messages and billable facts into weir's outbox, in the producer's own
-// transaction.
+// Package outbox lets an application write messages and billable events into weir's outbox table, in the application's
+// own transaction. A relay sends them after the commit. Below, such an application is called a producer.
 //
 //	receipts, err := outbox.Enqueue(ctx, tx, outbox.Item{
 //		TenantKey:  "acme",
@@ -10,19 +10,21 @@
 //		},
 //	})
 //
-// Seven texts identify an item (see Item), and the provider deduplicates on their hash. The database is authoritative
-// for what is in the outbox; this package keeps no state.
+// Seven text fields make up an item's identity (see Item), and the provider deduplicates on their hash. Only the
+// database knows what is in the outbox; this package keeps no state.
 //
 //	BEGIN ── the producer's own writes ── Enqueue ── COMMIT ──> the relay sends
 //	                                         └────── ROLLBACK ──> nothing was ever there
 //
 // # Invariants
 //
-//   - One row for each identity. The first one stays.
-//   - A different payload under the same identity returns ErrPayloadMismatch: it is never dropped silently.
-//   - Payloads reach Postgres with every digit of their JSON.
-//   - Names are compared byte by byte, so an item whose texts contain invisible characters is refused (see Validate).
-//   - One round trip for a call; another if some of its items exist already. A call may carry some thousands of items.
+//   - There is one row for each identity. Enqueuing the same identity again never replaces the first row.
+//   - Enqueuing a different payload under an existing identity returns ErrPayloadMismatch: it is never dropped
+//     silently.
+//   - Numbers in a payload reach Postgres with every digit that their JSON has.
+//   - Text fields are compared byte by byte, so an item with invisible characters in them is refused (see
+//     Item.Validate).
+//   - A call takes one round trip, or two if some of its items exist already. A call may have some thousands of items.
 //
 // # Failures
 //
@@ -41,12 +43,14 @@
 // # Isolation, checks and privileges
 //
 // Enqueueing works at every isolation level. Under SERIALIZABLE, new items and new raw usage add no conflicts between
-// transactions. Looking up a repeat is a read like any other.
+// transactions. Enqueuing an existing item reads its row, and that can conflict like any other read.
 //
-// Enqueue refuses a malformed payload for the lane stripe, but no usage for its date. The relay checks each item of a billing
-// lane before it sends it. In every lane, a payload has at most 1 MiB.
+// For the lane (destination) named stripe, Enqueue refuses a malformed payload. It never refuses usage because its date
+// is too old or too far ahead. In every lane that bills, the relay checks each item again before it sends it. In all
+// lanes, a payload has at most 1 MiB.
 //
-//   - A producer without SELECT can still test a guess at a payload, since enqueuing another one is an error
-//     that names the keys which differ.
-//   - Triggers refuse an UPDATE of weir.outbox even to the owner, and a DELETE of only one of an item's two rows.
+//   - A producer without SELECT can still find out whether an item has a payload that it guesses, since enqueuing a
+//     different payload returns an error that names the keys which differ.
+//   - Triggers refuse every UPDATE of weir.outbox, even by the table's owner. They also refuse a DELETE that removes
+//     only one of an item's two rows, in weir.outbox and weir.deliveries.
 package outbox

@@ -17,9 +17,9 @@ import (
 // Enqueue writes items to the outbox as part of tx: the relay sends them once tx commits, and they never existed if it
 // rolls back. The receipts are in the order of the items. The ids of new items rise in this order.
 //
-// Enqueue leaves an existing item as it is. If its payload differs, the error is a *PayloadMismatchError; the receipts
-// are complete then, and tx is usable. With any other error there are no receipts. An error that wraps a *FieldError
-// means that nothing was sent to Postgres. An error from Postgres has aborted tx.
+// Enqueue leaves an existing item as it is. If its payload differs, the error is a *PayloadMismatchError; all receipts
+// are still returned, and tx is usable. With any other error there are no receipts. An error that wraps a *FieldError
+// means that nothing was sent to Postgres. After an error from Postgres, tx is aborted.
 func Enqueue(ctx context.Context, tx pgx.Tx, items ...Item) ([]Receipt, error) {
 	return enqueue(ctx, items, anytx.Pgx(ctx, tx))
 }
@@ -36,10 +36,12 @@ func EnqueueSQL(ctx context.Context, tx *sql.Tx, items ...Item) ([]Receipt, erro
 	return enqueue(ctx, items, anytx.SQL(ctx, tx))
 }
 
-// The items travel as one JSON text: every driver can send it, and new items take one round trip, however many they are.
+// Both statements take the items as one JSON text. Every driver can send that, and any number of new items takes one
+// round trip.
 const (
-	// insert adds the new items, in their order. It asks the schema to omit existing ones: if the payload of one differs,
-	// weir.outbox would raise an error and end the transaction, and the caller should learn of it without that.
+	// insert adds the new items, in their order. The setting weir.twins tells the trigger on weir.outbox to skip
+	// duplicates. Without it, a duplicate with a different payload would raise an error and abort the caller's
+	// transaction. find reports such items instead.
 	insert = `
 INSERT INTO weir.outbox (tenant_key, subject_kind, subject_ref, exporter, destination_account, mode,
                          mapping_version, payload, order_key, source, traceparent, quarantine_reason)
@@ -54,30 +56,31 @@ SELECT tenant_key, subject_kind, subject_ref, exporter, destination_account, mod
     ON CONFLICT DO NOTHING
 RETURNING id, identity`
 
-	// differingKeys names the keys in which the payload of g differs from that of the item o.
+	// differingKeys lists the keys in which the payload of the given item g differs from that of the stored item o.
 	differingKeys = `(
        SELECT coalesce(string_agg(key, ', ' ORDER BY key COLLATE "C"), '')
          FROM (SELECT payload FROM weir.outbox WHERE id = o.id LIMIT 1) s, jsonb_object_keys(s.payload || g.payload) key
         WHERE s.payload -> key IS DISTINCT FROM g.payload -> key)`
 
-	// find returns the existing items, also those of a transaction that has committed while insert waited for it. The
-	// last column is NULL for the same payload.
+	// find returns the items that exist already, including those that another transaction committed while insert waited
+	// for it. The last column has the keys that differ, or NULL if the payload is the same.
 	find = `
 SELECT g.n, o.id, CASE WHEN o.differs THEN ` + differingKeys + ` END
   FROM jsonb_to_recordset($1::text::jsonb) AS g (n int, hash text, payload jsonb),
        weir.existing_item(decode(g.hash, 'hex'), g.payload) o`
 )
 
-// runs limits the runs of insert and find. Each further run means that an item was removed between the two.
+// runs limits how often insert and find are run. Another round is needed only if an existing item was removed
+// between the two statements.
 const runs = 10
 
-// line is an item in the form that the statements read.
+// line is an item in the JSON form that the statements read.
 type line struct {
 	N     int    `json:"n"`
-	First bool   `json:"first"` // the first of the call with its identity
+	First bool   `json:"first"` // no earlier item of the call has the same identity
 	Hash  string `json:"hash"`
 	Item
-	// DestinationAccount hides the item's field, which omits "" and so would become NULL.
+	// DestinationAccount shadows the field of Item, whose JSON omits "", which the statement would read as NULL.
 	DestinationAccount string `json:"destination_account"`
 }
 

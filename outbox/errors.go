@@ -26,7 +26,8 @@ type Mismatch struct {
 	ID         int64 // weir.outbox.id of the existing item
 	SubjectRef string
 	Identifier string
-	// Keys names the payload's keys that differ, as in "timestamp, value". It is "" if weir has packed the item.
+	// Keys names the payload's keys that differ, as in "timestamp, value". It is "" if weir has packed the existing
+	// item, that is, moved it into the compact storage for finished items.
 	Keys string
 }
 

@@ -17,39 +17,41 @@ import (
 type Item struct {
 	// TenantKey is the producer's name for its customer. 1 to 255 characters.
 	TenantKey string `json:"tenant_key"`
-	// SubjectKind says what kind of fact this is. 1 to 63 characters. Defaults to "usage".
+	// SubjectKind says what kind of event this is. 1 to 63 characters. Defaults to "usage".
 	SubjectKind string `json:"subject_kind,omitempty"`
-	// SubjectRef says which fact: one usage event, one window. 1 to 1024 characters. Write times in UTC: the same hour
-	// in another time zone is another fact.
+	// SubjectRef is the producer's id for the event, or for the time window that the item adds up. 1 to 1024
+	// characters. Write any times in it in UTC: the same hour in another time zone would make another item.
 	SubjectRef string `json:"subject_ref"`
-	// Exporter names the lane that sends the item. Defaults to "stripe".
+	// Exporter names the lane (the configured destination) that sends the item. Defaults to "stripe".
 	Exporter string `json:"exporter,omitempty"`
-	// DestinationAccount is the provider's account. "" is the account of the relay's own key.
+	// DestinationAccount is the account at the provider. "" is the account that the relay's API key belongs to.
 	DestinationAccount string `json:"destination_account,omitempty"`
 	// Mode is "live" or "test".
 	Mode string `json:"mode"`
-	// MappingVersion names the lane's mapping of features that the payload is for. Up to 63 characters. Defaults to "1".
-	// An event that is enqueued again under another version is sent again, so never take it from a release's number.
+	// MappingVersion says which version of the lane's mapping from features to meters the payload is for. Up to 63
+	// characters. Defaults to "1". An event that is enqueued again under another version is sent again, so never use
+	// your application's release number here.
 	MappingVersion string `json:"mapping_version,omitempty"`
 
 	// Payload is what to send: anything that marshals to a JSON object. A json.RawMessage reaches Postgres unchanged,
 	// with all digits of its numbers. A float64 has at most 17 digits, so prefer strings for amounts.
 	Payload any `json:"payload"`
 
-	// OrderKey groups items that an ordering lane sends in the order of their ids. "" is unordered.
+	// OrderKey groups items. A lane that orders by key sends the items of a group in the order of their ids. "" is no
+	// group.
 	OrderKey string `json:"order_key,omitempty"`
-	// Source is the context that produced the item, for lanes that order by it. "" is none.
+	// Source names the part of your system that produced the item, for lanes that keep each source's order. "" is none.
 	Source string `json:"source,omitempty"`
 	// Traceparent is the W3C trace context of the producer. Defaults to that of the OpenTelemetry span in the
 	// context, if there is one. The relay ignores a value that isn't valid.
 	Traceparent string `json:"traceparent,omitempty"`
-	// QuarantineReason, a word such as "attribution_unresolved", stages the item without sending it, if the producer
-	// already knows that a person has to check it first. "" sends the item.
+	// QuarantineReason, if set, stores the item as quarantined instead of sending it. Set it to a word such as
+	// "attribution_unresolved" if you already know that an operator has to check the item first.
 	QuarantineReason string `json:"quarantine_reason,omitempty"`
 }
 
-// UnmarshalJSON parses a line of `weir enqueue`. It rejects keys that are unknown, in another case or there twice, and
-// text that isn't UTF-8. Payload becomes a json.RawMessage, so that no digit is lost.
+// UnmarshalJSON parses a line of `weir enqueue`. It rejects keys that are unknown, repeated or in the wrong letter
+// case, and text that isn't UTF-8. Payload becomes a json.RawMessage, so that no digit is lost.
 func (it *Item) UnmarshalJSON(line []byte) error {
 	type plain Item
 	var read struct {
@@ -66,8 +68,8 @@ func (it *Item) UnmarshalJSON(line []byte) error {
 	return nil
 }
 
-// Identifier returns the text on which the provider deduplicates the item: 69 bytes, a pure function of the identity.
-// It equals identifier in weir.items, and is known before anything is written.
+// Identifier returns the text on which the provider deduplicates the item. It has 69 bytes, and depends only on the
+// item's identity, so you can compute it before enqueuing. It equals the column identifier of weir.items.
 func Identifier(item Item) string {
 	sum := item.withDefaults().identity()
 	return "weir_" + hex.EncodeToString(sum[:])
@@ -86,7 +88,8 @@ func (it Item) identity() [sha256.Size]byte {
 	}, separator)))
 }
 
-// separator separates the seven texts. None of them may contain it, or two identities could have the same hash.
+// separator joins the seven fields of the identity. None of them may contain it, or two identities could have the same
+// hash.
 const separator = "\x1f"
 
 func (it Item) withDefaults() Item {

@@ -10,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// traced starts the span "enqueue" if ctx has a span, with that one's provider. It returns the items with the trace
-// context in those that have none, and a function that ends the span.
+// traced starts the span "enqueue" if ctx has a span, using the same TracerProvider. It returns the items, with the new
+// span's trace context in each that had no Traceparent, and a function that ends the span.
 func traced(ctx context.Context, items []Item) (_ []Item, end func(error)) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.SpanContext().IsValid() {
@@ -28,7 +28,7 @@ func traced(ctx context.Context, items []Item) (_ []Item, end func(error)) {
 	}
 	return items, func(err error) {
 		if err != nil {
-			span.SetStatus(codes.Error, "") // the error may quote a payload
+			span.SetStatus(codes.Error, "") // no description, since the error may quote a payload
 		}
 		span.End()
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/strict"
 )
 
-// Validate checks what the schema would refuse, so that a bad item costs neither a round trip nor the transaction. The
-// error is a *FieldError. Only absurd payloads are left to Postgres: those that exceed 1 MiB only with jsonb's spaces,
-// numbers such as 1e99999, and thousands of nested levels.
+// Validate finds what the database would refuse, so that a bad item neither costs a round trip nor aborts the
+// transaction. The error is a *FieldError. It misses only extreme payloads, which Postgres then refuses: those that
+// exceed 1 MiB only with the spaces that jsonb adds, numbers such as 1e99999, and thousands of nested levels.
 func (it Item) Validate() error {
 	_, err := it.withDefaults().check()
 	return err
@@ -70,8 +70,8 @@ func (it Item) check() (json.RawMessage, error) {
 	return text, nil
 }
 
-// maxPayload limits the payload's JSON. Postgres measures it as it writes jsonb, with a space after each colon and
-// comma.
+// maxPayload limits the payload's JSON, in bytes. Postgres measures jsonb's text form, which has a space after each
+// colon and comma.
 const maxPayload = 1 << 20
 
 // payload returns the payload as JSON that jsonb accepts.
@@ -87,7 +87,7 @@ func (it Item) payload() (json.RawMessage, error) {
 		return nil, &FieldError{"payload", fmt.Sprintf("has %d bytes, at most %d fit", len(payload), maxPayload)}
 	case payload[0] != '{':
 		return nil, &FieldError{"payload", "is not a JSON object"}
-	case bytes.Contains(payload, []byte(`\u0000`)) && nul.Match(payload): // the expression alone is slow
+	case bytes.Contains(payload, []byte(`\u0000`)) && nul.Match(payload): // the regexp alone is slow
 		return nil, &FieldError{"payload", `holds \u0000, which jsonb can't store`}
 	}
 	if err := strict.Check(payload); err != nil {

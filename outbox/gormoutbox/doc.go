@@ -1,4 +1,4 @@
-// Package gormoutbox, for applications, enqueues items in a transaction of GORM. Only programs that import this package
+// Package gormoutbox lets an application enqueue items in a GORM transaction. Only programs that import this package
 // are linked with GORM.
 //
 //	err := db.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
@@ -9,9 +9,9 @@
 //		return err
 //	})
 //
-// Enqueue also works in a model's hooks, such as AfterCreate, unless SkipDefaultTransaction has taken their transaction
-// away. The invariants, failures and privileges are those of package outbox.
+// Enqueue also works in a model's hooks, such as AfterCreate, unless SkipDefaultTransaction makes them run without a
+// transaction. The invariants, failures and privileges are those of package outbox.
 //
-// Record is a model for reading items. There is none for Create: if a batch contains an item that exists, GORM gives the
-// returned ids to the wrong elements.
+// Record is a model for reading items. There is no model to pass to Create, because GORM would assign the returned ids
+// to the wrong elements of a batch that contains an existing item.
 package gormoutbox

@@ -18,9 +18,10 @@ func Enqueue(tx *gorm.DB, items ...outbox.Item) ([]outbox.Receipt, error) {
 	return outbox.EnqueueSQL(tx.Statement.Context, inner, items...)
 }
 
-// Tx returns the transaction in which tx works, for usage.RecordSQL and inbox.FirstSQL. Leave its end to GORM.
+// Tx returns the *sql.Tx behind tx, for use with usage.RecordSQL and inbox.FirstSQL. Don't commit it or roll it back:
+// GORM does that.
 //
-// Errors: ErrNoTransaction; gorm.ErrDryRunModeUnsupported, since a dry run must bill nothing; tx.Error, if it has one.
+// Errors: ErrNoTransaction; gorm.ErrDryRunModeUnsupported, since a dry run must bill nothing; tx.Error, if it is set.
 func Tx(tx *gorm.DB) (*sql.Tx, error) {
 	if tx.Error != nil {
 		return nil, tx.Error
@@ -32,7 +33,7 @@ func Tx(tx *gorm.DB) (*sql.Tx, error) {
 		switch p := pool.(type) {
 		case *sql.Tx:
 			return p, nil
-		case *gorm.PreparedStmtTX: // each session with PrepareStmt adds one
+		case *gorm.PreparedStmtTX: // each session with PrepareStmt adds one such wrapper
 			pool = p.Tx
 		case gorm.TxCommitter:
 			return nil, fmt.Errorf("gormoutbox: a plugin hides the transaction in a %T: call the SQL function weir.enqueue with tx.Exec instead", p)

@@ -7,8 +7,8 @@ import (
 	"gorm.io/gorm"
 )
 
-// Record is the model of the view weir.items: an item, and where it stands. Reading it needs SELECT on the view. Don't
-// pass it to AutoMigrate: weir migrate up makes the schema.
+// Record is the model of the view weir.items: an item and its delivery state. Reading it needs SELECT on the view.
+// Don't pass it to AutoMigrate: weir migrate up creates the schema.
 //
 // The fields from TenantKey to Traceparent are those of outbox.Item. A text that is NULL becomes "".
 type Record struct {
@@ -33,7 +33,7 @@ type Record struct {
 	NextAttemptAt    time.Time // means something only while it is pending
 	LastError        string
 	QuarantineReason string
-	ProviderRef      string // the destination's own name for it
+	ProviderRef      string // the destination's own id for the item
 	AcceptedAt       *time.Time
 	ConfirmedAt      *time.Time
 	AbandonedAt      *time.Time

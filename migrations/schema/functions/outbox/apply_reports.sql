@@ -1,6 +1,7 @@
--- The provider may report an item as failed before weir has written down that it was accepted. Such a report waits in
--- weir.suspects; the transaction that accepts the item applies it (T10), whichever relay that is, and whatever else it is
--- set to do. Only an UPDATE that sets accepted_at comes here, and mostly finds nothing in an index that is empty.
+-- The provider may report an item as failed before weir has recorded that the item was accepted. Such a report waits in
+-- weir.suspects, and this trigger rejects the item (T10) in the transaction that accepts it. As a trigger, it works
+-- whichever relay accepts the item, and whatever that relay's settings are. It fires only for an UPDATE that sets
+-- accepted_at, and usually just reads an empty index.
 CREATE OR REPLACE FUNCTION weir.apply_reports()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -17,8 +18,8 @@ BEGIN
     IF named = '{}' THEN
         RETURN NULL;
     END IF;
-    -- Whoever holds a row does the same with it: nobody waits here.
-    -- The joins allow only look-ups by index, also in a plan that was made while the tables were empty.
+    -- SKIP LOCKED is safe, because the transaction that has locked a row applies the report itself. The joins are
+    -- written to allow only index look-ups, even in a plan that was made while the tables were empty.
     WITH late AS MATERIALIZED (
         SELECT d.id, (SELECT min(s.detail) FROM weir.suspects s WHERE s.identity = o.identity AND s.settled_at IS NULL) AS detail
           FROM (SELECT id, identity FROM weir.by_identities(named) OFFSET 0) o

@@ -1,4 +1,4 @@
--- Lists an item in weir.attention.
+-- Adds an item to weir.attention, the list of items that wait for an operator.
 CREATE OR REPLACE FUNCTION weir.attend(item weir.outbox, state text, reason text)
  RETURNS void
  LANGUAGE plpgsql

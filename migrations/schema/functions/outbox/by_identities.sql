@@ -1,4 +1,4 @@
--- The items with some identities, each once.
+-- Returns the items that have one of the given identities, each once.
 CREATE OR REPLACE FUNCTION weir.by_identities(wanted bytea[])
  RETURNS SETOF weir.outbox
  LANGUAGE sql

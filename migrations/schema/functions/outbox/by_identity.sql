@@ -1,7 +1,10 @@
--- The item with an identity. weir.outbox has no index of identities, so EVERY LOOK-UP BY IDENTITY GOES THROUGH HERE.
+-- Returns the item with an identity. weir.outbox has no index on identity, so EVERY LOOK-UP BY IDENTITY MUST USE THIS
+-- FUNCTION.
 --
--- An item's identity_hash is the hash of its identity, or one of the next three numbers if that was taken: by another
--- identity, or by a twin that came past the trigger. Such twins follow the first item. A row without a delivery isn't found.
+-- It searches weir.deliveries.identity_hash, which is the hash of the item's identity, or one of the next three numbers
+-- if that hash was taken. It can be taken by another identity, or by a duplicate if rows were inserted while the
+-- trigger was off. Such duplicates are returned after the first item. An outbox row without a row in weir.deliveries
+-- isn't found.
 CREATE OR REPLACE FUNCTION weir.by_identity(wanted bytea)
  RETURNS SETOF weir.outbox
  LANGUAGE sql

@@ -1,4 +1,4 @@
--- The role that runs the statement, also inside a function with the definer's rights.
+-- Returns the role that runs the statement, even inside a SECURITY DEFINER function.
 CREATE OR REPLACE FUNCTION weir.caller()
  RETURNS name
  LANGUAGE sql

@@ -1,7 +1,9 @@
--- Runs before each write of weir.deliveries, except the three usual ones: an enqueue, a first claim and an acceptance.
+-- A trigger that runs before each write of weir.deliveries. For speed, the three usual writes skip it: enqueuing an
+-- item, claiming a pending item, and accepting an item.
 --
--- Its rules tie each state to its columns, and raise what CHECK constraints of these names would. Then it derives the columns
--- open and attention, keeps weir.attention in step, and records the takeover of an expired lease.
+-- It checks that the columns fit the state, and raises the same errors as CHECK constraints with these names would.
+-- Then it computes the columns open and attention, keeps weir.attention up to date, and records the takeover of an
+-- expired lease.
 CREATE OR REPLACE FUNCTION weir.check_delivery()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -52,7 +54,7 @@ BEGIN
 
     NEW.open := NEW.state IN ('pending', 'leased');
     NEW.attention := NEW.state IN ('uncertain', 'rejected', 'quarantined') AND NEW.abandoned_at IS NULL;
-    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription copies the other tables itself
+    IF current_setting('session_replication_role') = 'replica' THEN -- logical replication copies the other tables too
         RETURN NEW;
     ELSIF OLD.attention OR NEW.attention THEN
         PERFORM weir.move_attention(NEW);

@@ -1,5 +1,5 @@
--- Raises what is wrong with a new row of weir.outbox. The first rules raise what CHECK constraints of these names would.
--- Bounds such as {0,62} make a regular expression slow, so lengths are compared by themselves.
+-- Raises an error if a new row of weir.outbox is invalid. The first rules raise the same errors as CHECK constraints
+-- with these names would. Lengths are checked separately, because bounds such as {0,62} make a regular expression slow.
 CREATE OR REPLACE FUNCTION weir.check_item(item weir.outbox)
  RETURNS void
  LANGUAGE plpgsql
@@ -28,7 +28,7 @@ BEGIN
         THEN 'outbox_payload_is_an_object'
         WHEN item.quarantine_reason !~ '^[a-z][a-z0-9_]*$' OR length(item.quarantine_reason) > 63
         THEN 'outbox_quarantine_reason_is_a_lowercase_word'
-        -- Without the separator inside the columns no two identities can share one hash input.
+        -- No column of the identity may contain the separator, or two identities could have the same hash.
         WHEN strpos(concat(item.tenant_key, item.subject_kind, item.subject_ref, item.destination_account, item.mapping_version),
                     E'\x1f') > 0
         THEN 'outbox_separator_check'
@@ -49,15 +49,15 @@ BEGIN
         RAISE EXCEPTION 'new row for relation "outbox" violates check constraint "%"', broken
             USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', CONSTRAINT = broken,
                   DETAIL = format('subject_ref is %s.', to_json(left(item.subject_ref, 100)));
-    ELSIF current_setting('session_replication_role') = 'replica' THEN -- another database has checked the rest
+    ELSIF current_setting('session_replication_role') = 'replica' THEN -- the publisher has checked the rest
         RETURN;
     END IF;
 
-    -- Ids and times are the database's. Only who owns the schema may bring others, to restore rows.
+    -- The database sets id and inserted_at. Only the owner of the table may give other values, to restore rows.
     IF item.id > coalesce(pg_sequence_last_value('weir.outbox_id_seq'), 0)
        OR item.inserted_at NOT BETWEEN now() - interval '1 minute' AND clock_timestamp() + interval '1 minute' THEN
         IF NOT pg_has_role(weir.caller(), (SELECT relowner FROM pg_class WHERE oid = 'weir.outbox'::regclass), 'MEMBER')
-           AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in = pg_current_xact_id()) THEN -- weir.unpack does too
+           AND NOT EXISTS (SELECT FROM weir.removals WHERE merged_in = pg_current_xact_id()) THEN -- weir.unpack may too
             RAISE EXCEPTION 'weir.outbox: id and inserted_at are given by the database'
                 USING ERRCODE = 'insufficient_privilege', HINT = 'Leave both columns out.';
         END IF;

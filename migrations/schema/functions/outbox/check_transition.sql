@@ -1,5 +1,6 @@
--- Refuses an update of weir.deliveries that isn't a transition of the state machine. An edge is written as the initials of
--- its two states: pl is from pending to leased. weir.check_delivery() has refused any unknown state.
+-- Refuses an update of weir.deliveries that isn't a transition of the state machine. Each allowed transition is written
+-- as the initials of its two states: pl is from pending to leased. weir.check_delivery() has already refused any
+-- unknown state.
 CREATE OR REPLACE FUNCTION weir.check_transition()
  RETURNS trigger
  LANGUAGE plpgsql

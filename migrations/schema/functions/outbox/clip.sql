@@ -1,4 +1,4 @@
--- The start of a JSON value, for an explanation.
+-- Returns a JSON value as text for an error message: at most 40 characters, with spaces in place of invisible ones.
 CREATE OR REPLACE FUNCTION weir.clip(value jsonb)
  RETURNS text
  LANGUAGE sql

@@ -1,8 +1,11 @@
--- Returns the highest id that an item has drawn, and the transactions that may still open an item up to that id without
--- changing the epoch. A transaction locks a sequence before it draws from it, and until its commit is visible. So the
--- locks are read last. Long transactions that enqueue nothing have no such lock.
+-- Returns the highest id that weir.outbox_id_seq has issued, and the transactions (writers) that may still commit an
+-- open item with an id up to that one, without a further change of weir.item_epoch(). machine/bookmark.go uses it.
 --
--- highest is 0 if ids aren't drawn here, or not in their order.
+-- A transaction locks a sequence when it first calls nextval, and keeps the lock until its commit is visible. So the
+-- writers are those that hold such a lock, and the locks must be read after the sequence. A long transaction that
+-- enqueues nothing has no such lock, and so holds nothing up.
+--
+-- highest is 0 if the ids come from another server, or if sessions cache them and so use them out of order.
 CREATE OR REPLACE FUNCTION weir.drawn_ids(OUT epoch text, OUT highest bigint, OUT writers text[])
  RETURNS record
  LANGUAGE plpgsql

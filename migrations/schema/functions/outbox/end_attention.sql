@@ -1,4 +1,4 @@
--- Takes deleted items out of weir.attention.
+-- Removes deleted items from weir.attention.
 CREATE OR REPLACE FUNCTION weir.end_attention()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,5 +1,6 @@
--- Enqueues a row of weir.new_items, with the caller's rights. NULL stands for a column's default, since ORMs write it for
--- each field that isn't set. A repeat returns the id of its item, since they also expect a row for each that they insert.
+-- Enqueues a row that is inserted into the view weir.new_items, with the caller's rights. Two things are for ORMs. NULL
+-- stands for a column's default, since they write NULL for each field that isn't set. And a duplicate returns the id of
+-- the existing item, since they expect one result for each row that they insert.
 CREATE OR REPLACE FUNCTION weir.enqueue_row()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,5 +1,5 @@
--- Tells a producer, who may not read weir.deliveries, which item has an identity, and whether its payload is another.
--- The item may be packed.
+-- Returns the id of the item with an identity, and whether its payload differs from the given one. It finds packed
+-- items too. It runs with the definer's rights, because producers may not read weir.deliveries.
 CREATE OR REPLACE FUNCTION weir.existing_item(identity bytea, payload jsonb)
  RETURNS TABLE(id bigint, differs boolean)
  LANGUAGE plpgsql

@@ -1,8 +1,12 @@
--- One rule for every text that names something: what two people would read as one name is one text. NULL where it is
--- kept, otherwise what breaks it. Package outbox has the same rule, and a test compares them at every code point.
+-- Returns what is wrong with a text that serves as a name or an id, or NULL if nothing is. The aim is that two names
+-- that look the same are the same text. Package outbox has the same rule, and a test compares the two for every code
+-- point.
 --
--- Refused are controls, formats and all else that doesn't show; spaces other than U+0020, and that one at the ends;
--- U+FFFD, which stands where a decoder has lost a character; and what isn't in normal form C.
+-- It refuses:
+--   - control characters, format characters and all other invisible ones
+--   - spaces other than U+0020, and U+0020 at the start or the end
+--   - U+FFFD, which a decoder puts in place of a character that it couldn't read
+--   - text that isn't in Unicode normal form C
 CREATE OR REPLACE FUNCTION weir.flaw(value text)
  RETURNS text
  LANGUAGE plpgsql

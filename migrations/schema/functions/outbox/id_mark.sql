@@ -1,5 +1,6 @@
--- What a session remembers of the id that weir.check_id() has last checked. The mark jumps whenever items are packed or removed,
--- since from then on no index refuses their ids.
+-- Combines an id with the number of removals so far. A session remembers this value for the id that weir.check_id()
+-- last checked, and skips the check for ids that closely follow it. The value jumps whenever items are packed or
+-- removed. That forces a new check, since no unique index protects those items' ids from reuse any more.
 CREATE OR REPLACE FUNCTION weir.id_mark(id bigint)
  RETURNS bigint
  LANGUAGE sql

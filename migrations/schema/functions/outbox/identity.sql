@@ -1,4 +1,4 @@
--- The identity of the seven, as weir.stage() computes it.
+-- Returns the hash of an item's seven identity columns, the same as weir.stage() computes.
 CREATE OR REPLACE FUNCTION weir.identity(tenant_key text, subject_kind text, subject_ref text, exporter text, destination_account text, mode text, mapping_version text)
  RETURNS bytea
  LANGUAGE sql

@@ -1,8 +1,8 @@
--- Inserts the delivery of a new row of weir.outbox, and returns false if its id or its hash is taken. collisions counts the
--- hashes that other identities have taken: see weir.by_identity().
+-- Inserts the row of weir.deliveries for a new row of weir.outbox. It returns false if the id or the identity_hash is
+-- already in use. collisions is added to the hash, to skip values that other identities have: see weir.by_identity().
 --
--- The item is quarantined if its producer says so, or if its tenant is held. So is a restored row, which may have been sent
--- so long ago that the provider has forgotten its identifier.
+-- The item starts in quarantine if its producer asks for that, or if its tenant is on hold. So does a restored row that
+-- is over 23 hours old: it may have been sent so long ago that the provider has forgotten its identifier.
 CREATE OR REPLACE FUNCTION weir.insert_delivery(item weir.outbox, collisions integer)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -13,7 +13,7 @@ DECLARE
                             CASE WHEN item.inserted_at < statement_timestamp() - interval '23 hours' THEN 'restored' END);
     error  text;
 BEGIN
-    IF item.quarantine_reason IS NOT NULL THEN -- whoever requeues it should know of a removed item first
+    IF item.quarantine_reason IS NOT NULL THEN -- whoever requeues it must learn if it duplicates a removed item
         reason := coalesce((SELECT 'removed' FROM weir.removed_items WHERE identity = item.identity), reason);
     ELSIF reason IS NULL THEN
         SELECT 'held', left('held: ' || h.reason, 300)

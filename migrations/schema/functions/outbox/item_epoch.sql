@@ -1,7 +1,9 @@
--- Changes before an item becomes open in any other way than with a newly drawn id. While it stays the same, a relay
--- needn't look again where it has found all items settled: see machine/bookmark.go.
+-- Returns a text that changes before any item becomes open, unless the item is new and has a fresh id from the
+-- sequence. While the text stays the same, a relay needn't search again among ids where it found all items settled: see
+-- machine/bookmark.go.
 --
--- Whoever opens such an item first draws from the sequence weir.reopenings, which others see before the commit.
+-- Code that opens an item in any other way must call nextval('weir.reopenings') before it commits. Other sessions see
+-- that at once, since sequences aren't transactional.
 CREATE OR REPLACE FUNCTION weir.item_epoch()
  RETURNS text
  LANGUAGE plpgsql

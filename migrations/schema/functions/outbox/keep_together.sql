@@ -1,5 +1,8 @@
--- Whoever removes one half of an item must remove the other in the same statement, as retention does.
--- After TRUNCATE, with which tests start over, no packed item is left, and outbox tables may use their keys again.
+-- Refuses a DELETE or TRUNCATE that removes only one of an item's two rows, in weir.outbox and weir.deliveries. Both
+-- must be removed by the same statement, as retention does.
+--
+-- Tests use TRUNCATE to start over. So a TRUNCATE also deletes the packed items, and lets the application's outbox
+-- tables use their keys again.
 CREATE OR REPLACE FUNCTION weir.keep_together()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,4 +1,5 @@
--- A field that is missing or empty, and which others may be meant for it.
+-- Returns the message for a payload field that is missing or empty (how). The message lists up to three unknown keys of
+-- the payload, in case one of them is a misspelling of the field.
 CREATE OR REPLACE FUNCTION weir.lacks(payload jsonb, field text, how text)
  RETURNS text
  LANGUAGE sql

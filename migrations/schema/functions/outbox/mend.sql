@@ -1,7 +1,11 @@
--- Mends what Compare of package machine finds among ids. Outbox rows without a delivery came in past the trigger: by a
--- subscription, or as a replica. They get one; those that an earlier home may have sent so long ago that the provider
--- has forgotten it are held, and so are those whose identity has a delivery. Deliveries without an outbox row have
--- nothing to send, and go.
+-- Repairs the items among ids that have only one of their two rows. Compare in package audit finds them.
+--
+-- An outbox row without a row in weir.deliveries was inserted while the trigger didn't fire: by logical replication, or
+-- in a session with session_replication_role = replica. It gets its delivery row. The item is quarantined if another
+-- delivery has the same identity, or if it is over 23 hours old: the former database may then have sent it so long ago
+-- that the provider has forgotten its identifier.
+--
+-- A delivery row without an outbox row has nothing to send, and is deleted.
 CREATE OR REPLACE FUNCTION weir.mend(ids bigint[], OUT staged bigint, OUT removed bigint)
  RETURNS record
  LANGUAGE plpgsql
@@ -42,7 +46,7 @@ BEGIN
      RETURNING d.exporter, d.state
     ), counted AS (
         SELECT exporter, state, count(*) AS n FROM gone GROUP BY exporter, state
-    ), announced AS ( -- to whoever counts what the log says
+    ), announced AS ( -- for the relay that counts items from the WAL: see weir.removals
         INSERT INTO weir.removals (removed)
         SELECT jsonb_object_agg(exporter, states)
           FROM (SELECT exporter, jsonb_object_agg(state, n) AS states FROM counted GROUP BY exporter) e

@@ -1,4 +1,4 @@
--- Keeps weir.attention in step with a delivery that needs a person, or has needed one until now.
+-- Updates weir.attention for an item that waits for an operator, or that did until this update.
 CREATE OR REPLACE FUNCTION weir.move_attention(delivery weir.deliveries)
  RETURNS void
  LANGUAGE plpgsql

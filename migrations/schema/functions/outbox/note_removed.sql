@@ -1,8 +1,9 @@
--- Keeps the identities of deleted items. Those of a message broker's lane are forgotten, since its consumers expect
--- repeats, and so are those whose removal asks for it. Abandoned items are never forgotten, nor are those of a lane
--- that bills or has a meter.
+-- Saves the identities of deleted items in weir.removed_items, so that a later duplicate is recognised. It skips the
+-- items of a message broker's lane, since its consumers expect duplicates, and all items if the deleting session has
+-- set weir.forget_identities. Those exceptions never apply to an abandoned item, or to a lane that bills or has a
+-- meter.
 --
--- Items that are being packed have theirs in weir.packed_identities.
+-- It does nothing for items that are being packed, whose identities go into weir.packed_identities.
 CREATE OR REPLACE FUNCTION weir.note_removed()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,5 +1,6 @@
--- A relay that was killed records nothing, so the claim that takes its item over does. That claim must neither fail
--- nor wait for the sake of history.
+-- Records in weir.attempts that an attempt's lease expired without an outcome. A relay that was killed can't record
+-- that, so the claim that takes its item over does. This record must never make the claim fail or wait, so the lock is
+-- NOWAIT, and errors become warnings.
 CREATE OR REPLACE FUNCTION weir.note_takeover(expired weir.deliveries)
  RETURNS void
  LANGUAGE plpgsql

@@ -1,5 +1,6 @@
--- Why Stripe could never take an item with this payload; NULL where it may, or where its producer holds it back itself.
--- A date that is too old or too far ahead is left to the relay: such usage is still owed.
+-- Returns why Stripe could never accept an item with this payload, or NULL if it might. It also returns NULL if the
+-- payload itself asks to hold the item back, with attribution or original_state. A date that is too old or too far
+-- ahead is left to the relay, since such usage is still owed.
 CREATE OR REPLACE FUNCTION weir.payload_problem(subject_kind text, payload jsonb)
  RETURNS text
  LANGUAGE plpgsql

@@ -1,4 +1,4 @@
--- The field as Unix seconds, or what is wrong with it.
+-- Parses a time field of a payload. It returns the time as Unix seconds, or else what is wrong with the field.
 CREATE OR REPLACE FUNCTION weir.read_time(payload jsonb, field text, OUT second numeric, OUT problem text)
  RETURNS record
  LANGUAGE plpgsql

@@ -1,5 +1,5 @@
--- Records that a consumer handles a message, and returns whether it is the first to do so. Fails if the identifier has
--- come with other content before.
+-- Records that a consumer is handling a message, and returns true unless that consumer has handled it before. Raises an
+-- error if the same message_id came with different content before.
 CREATE OR REPLACE FUNCTION weir.receive(consumer text, message_id text, content bytea)
  RETURNS boolean
  LANGUAGE plpgsql

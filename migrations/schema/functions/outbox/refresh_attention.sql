@@ -1,4 +1,5 @@
--- Brings weir.attention up to date with what happened while its triggers didn't run. It locks only waiting items.
+-- Brings weir.attention up to date after changes that were made while its triggers didn't run. It locks only the items
+-- that wait for an operator.
 CREATE OR REPLACE FUNCTION weir.refresh_attention()
  RETURNS void
  LANGUAGE sql

@@ -1,5 +1,5 @@
--- Keeps a relay of an earlier release out of weir.relays, and so from claiming. Such a relay doesn't know all reasons why
--- an item must wait, so it could bill wrongly.
+-- Stops a relay of an earlier release from registering in weir.relays, and so from claiming items. Such a relay doesn't
+-- know all reasons why an item must wait, so it could bill wrongly.
 CREATE OR REPLACE FUNCTION weir.refuse_earlier_release()
  RETURNS trigger
  LANGUAGE plpgsql

@@ -1,5 +1,5 @@
--- Fails if a publication would send a new column of a table to its subscribers: one that lacks the column stops. Call it
--- before the table gets its mark.
+-- Raises an error if a publication would send the new column named in mark to its subscribers, because replication
+-- stops on a subscriber that lacks the column. Call it before adding that column to the table.
 CREATE OR REPLACE FUNCTION weir.refuse_published(relation regclass, mark name)
  RETURNS void
  LANGUAGE plpgsql
@@ -13,8 +13,9 @@ BEGIN
         SELECT relation::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = id
     ), sent AS (
         SELECT p.pubname, c.oid::regclass AS id,
-               -- A column list must cover the replica identity, or updates fail. FULL includes the mark, and the list has
-               -- no generated columns.
+               -- The SQL that publishes only the other columns, where that is possible. A column list must cover the
+               -- replica identity, or updates fail. So it is impossible with REPLICA IDENTITY FULL, which includes the
+               -- new column, and if the key has a generated column, which the list leaves out.
                CASE WHEN r.oid IS NOT NULL AND c.relkind = 'r' AND c.relreplident <> 'f'
                      AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid)
                      AND NOT EXISTS (SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = ANY (i.indkey)

@@ -1,4 +1,5 @@
--- Raises WE001: an item exists, and a row with its identity has another payload. Go's payload.RepeatAdvice has the same hints.
+-- Raises WE001, for a new row that has the identity of an existing item but a different payload. payload.RepeatAdvice
+-- in Go has the same hints.
 CREATE OR REPLACE FUNCTION weir.refuse_twin(item bigint, subject_ref text, stored jsonb, given jsonb)
  RETURNS void
  LANGUAGE plpgsql

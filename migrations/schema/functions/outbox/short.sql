@@ -1,5 +1,6 @@
--- Whether a text is 1 to 100 printable characters without spaces around them. What was printable when this was written
--- stays so; the relay is stricter with characters that Unicode hasn't assigned.
+-- Returns whether a text has 1 to 100 printable characters, and no space at either end. The list of unprintable
+-- characters is fixed, so the result doesn't depend on the Unicode version. The relay is stricter: it also refuses
+-- characters that Unicode hasn't assigned.
 CREATE OR REPLACE FUNCTION weir.short(value text)
  RETURNS boolean
  LANGUAGE sql

@@ -1,8 +1,8 @@
--- T0: checks a new row of weir.outbox, computes its identity, and inserts its delivery. With the definer's rights, a producer
--- needs only INSERT on weir.outbox.
+-- The trigger that enqueues an item (T0). It checks a new row of weir.outbox, computes its identity, and inserts its
+-- row in weir.deliveries. It runs with the definer's rights, so a producer needs only INSERT on weir.outbox.
 --
--- Postgres sets up each expression again in every transaction that reaches it. So the usual row passes a few conditions and
--- one INSERT, and all that is rare is in weir.check_item() and weir.stage_item().
+-- Postgres sets up each PL/pgSQL expression anew in every transaction that reaches it. So to be fast, a usual row
+-- passes only a few conditions and one INSERT. All rare cases are in weir.check_item() and weir.stage_item().
 CREATE OR REPLACE FUNCTION weir.stage()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION weir.stage()
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    -- Package outbox sets weir.twins for each of its rows: it wants any repeat left out, and compares the payloads itself.
+    -- Go's package outbox sets weir.twins for each row, to have duplicates skipped. It compares their payloads itself.
     omit_repeat boolean := current_setting('weir.twins', true) <> '';
     texts       text;
     is_plain    boolean;
@@ -22,10 +22,10 @@ BEGIN
     NEW.identity := sha256(convert_to(concat_ws(E'\x1f', NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.exporter,
                                                 NEW.destination_account, NEW.mode, NEW.mapping_version), 'UTF8'));
     IF omit_repeat THEN
-        omit_repeat := set_config('weir.twins', '', true) = ''; -- an assignment, unlike PERFORM, runs no query
+        omit_repeat := set_config('weir.twins', '', true) = ''; -- resets the setting; PERFORM would be slower
     END IF;
 
-    -- A plain row surely meets the rules of weir.check_item().
+    -- A quick test that most rows pass. A row that passes it is sure to meet the rules of weir.check_item().
     texts := concat(NEW.tenant_key, NEW.subject_kind, NEW.subject_ref, NEW.destination_account, NEW.mapping_version,
                     NEW.order_key, NEW.source, NEW.traceparent);
     is_plain := texts COLLATE "C" !~ '[^!-~]' AND octet_length(texts) <= 255
@@ -42,19 +42,20 @@ BEGIN
     END IF;
     IF is_plain IS NOT TRUE THEN
         IF num_nulls(NEW.id, NEW.exporter, NEW.payload, NEW.inserted_at) > 0 THEN
-            RETURN NEW; -- Postgres refuses it
+            RETURN NEW; -- the NOT NULL constraints will refuse it
         END IF;
         PERFORM weir.check_item(NEW);
         is_plain := NEW.quarantine_reason IS NULL AND NEW.inserted_at >= statement_timestamp();
     END IF;
-    IF current_setting('session_replication_role') = 'replica' THEN -- a subscription brings the delivery itself
+    IF current_setting('session_replication_role') = 'replica' THEN -- logical replication copies the delivery row too
         RETURN NEW;
     ELSIF (weir.id_mark(NEW.id) - nullif(current_setting('weir.checked_id', true), '')::bigint <@ '[1,10000]'::int8range) IS NOT TRUE THEN
         NEW.id := weir.check_id(NEW.id, is_taken => false);
     END IF;
 
-    -- Only usage that is two days old can repeat a packed item. Comparing texts is cheap, and finds every such time, whatever
-    -- its zone and the session's. Unix seconds are compared as numbers.
+    -- Only usage that is two days old can be a duplicate of a packed item. Comparing the timestamp as text is cheap.
+    -- The limit is only 16 hours, so that it catches all such usage, whatever the time zones of the timestamp and the
+    -- session. Unix seconds are compared as numbers.
     may_be_old := (CASE WHEN jsonb_typeof(NEW.payload -> 'timestamp') = 'number'
                         THEN (NEW.payload -> 'timestamp')::numeric < extract(epoch FROM now() - interval '16 hours')
                         ELSE (NEW.payload ->> 'timestamp') COLLATE "C" < to_char(now() - interval '16 hours', 'YYYY-MM-DD"T"HH24:MI:SS')

@@ -1,10 +1,12 @@
--- T0 and T0q for each row that weir.stage() can't simply insert. It returns the row for weir.outbox, or NULL to leave it out.
+-- The slow path of weir.stage() (T0 and T0q), for rows that it can't simply insert. It returns the row to insert into
+-- weir.outbox, or NULL to skip it.
 --
--- The unique index deliveries_identity_idx finds repeats, and makes two transactions with one identity wait for each other.
--- A repeat with another payload raises an error, unless omit_repeat is true. An exact repeat gets the primary key of the item
--- that it repeats: so a plain INSERT fails, and ON CONFLICT DO NOTHING skips the row.
+-- The unique index deliveries_identity_idx detects duplicates. If two transactions enqueue the same identity, it makes
+-- the second wait for the first. If omit_repeat is true, any duplicate is skipped. Otherwise a duplicate with a
+-- different payload raises an error, and an exact duplicate gets the primary key of the existing item: so a plain
+-- INSERT fails, and ON CONFLICT DO NOTHING skips the row.
 --
--- The claim stops a repeat that can't be seen here: see weir.repeat_reason().
+-- A duplicate that can't be detected here is caught when it is claimed: see weir.repeat_reason().
 CREATE OR REPLACE FUNCTION weir.stage_item(item weir.outbox, omit_repeat boolean, may_be_old boolean)
  RETURNS weir.outbox
  LANGUAGE plpgsql
@@ -17,8 +19,8 @@ DECLARE
     is_serializable boolean := current_setting('transaction_isolation') = 'serializable';
     may_be_packed   boolean := may_be_old AND weir.used_at(item.payload) < clock_timestamp() - interval '24 hours'
                                OR item.quarantine_reason IS NOT NULL;
-    -- Under SERIALIZABLE, a search locks a page of the index, and unrelated producers then fail each other. So there it
-    -- waits until an INSERT has shown that the identity may be taken.
+    -- Under SERIALIZABLE, a search takes a predicate lock on a page of the index, which makes unrelated producers fail
+    -- each other. So at that level, search only after an INSERT has shown that the identity may exist.
     searches        boolean := NOT is_serializable;
     collisions      integer := 0;
     earlier         weir.outbox;
@@ -27,7 +29,8 @@ DECLARE
     taken_hash      bigint;
 BEGIN
     LOOP
-        -- An item that is being packed is found by one of the two searches, because they run in this order.
+        -- Search weir.outbox first, and the packed items second. In this order, one of the two finds an item that is
+        -- being packed.
         IF searches THEN
             SELECT o.id, o.inserted_at, o.payload
               INTO earlier.id, earlier.inserted_at, earlier.payload
@@ -50,9 +53,9 @@ BEGIN
             ELSIF earlier.payload <> item.payload THEN
                 PERFORM weir.refuse_twin(earlier.id, item.subject_ref, earlier.payload, item.payload);
             ELSIF may_be_packed AND earlier.inserted_at < clock_timestamp() - interval '24 hours' THEN
-                RETURN NULL; -- its primary key may be gone at any moment
+                RETURN NULL; -- the existing row may be packed at any moment, and then its key wouldn't conflict
             ELSIF (SELECT xmax <> '0' FROM weir.outbox WHERE id = earlier.id LIMIT 1) IS NOT FALSE THEN
-                RETURN NULL; -- retention is removing it
+                RETURN NULL; -- retention is removing the existing row
             END IF;
             item.id := earlier.id;
             item.inserted_at := earlier.inserted_at;
@@ -64,18 +67,19 @@ BEGIN
         ELSE
             BEGIN
                 is_staged := weir.insert_delivery(item, collisions);
-            EXCEPTION WHEN serialization_failure THEN -- a relay may only have changed the state of an item that is visible
+            EXCEPTION WHEN serialization_failure THEN -- the cause may be just a relay's update of a visible item
                 is_staged := false;
             END;
         END IF;
         EXIT WHEN is_staged;
-        -- The loop finds an item that has just been committed. If there is none, the id or the hash is another item's.
+        -- The insert conflicted. If a duplicate has just been committed, the next round of the loop finds it. Otherwise
+        -- another item has this id or this hash.
         IF searches AND NOT EXISTS (SELECT FROM weir.by_identity(item.identity)) THEN
             SELECT identity_hash INTO taken_hash FROM weir.deliveries WHERE id = item.id;
             IF NOT FOUND THEN
                 collisions := collisions + 1;
             ELSIF taken_hash::numeric - hashtextextended(encode(item.identity, 'hex'), 0) BETWEEN 0 AND 3 THEN
-                RETURN item; -- a restore of the data alone has brought the item's own delivery first
+                RETURN item; -- a data-only restore has already inserted this item's delivery row
             ELSE
                 item.id := weir.check_id(item.id, is_taken => true);
             END IF;
@@ -83,8 +87,9 @@ BEGIN
         searches := true;
     END LOOP;
 
-    -- The snapshot may have an item that has been packed since. Only a search finds that, so it runs only if a pack may have
-    -- been written meanwhile: each replaces the row of weir.announce().
+    -- Under SERIALIZABLE, the snapshot may still show a duplicate that has been packed since, and the insert didn't
+    -- conflict with that one. Only a search finds it. Searches cause conflicts, so this one runs only if items may have
+    -- been packed since the snapshot: each packing replaces the row that weir.announce() keeps in weir.removals.
     IF may_be_packed AND NOT searches THEN
         PERFORM FROM weir.by_identity(item.identity)
           WHERE EXISTS (SELECT FROM weir.packed_ids)

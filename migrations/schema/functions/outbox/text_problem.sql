@@ -1,4 +1,4 @@
--- What is wrong with a text field of a payload, or NULL.
+-- Returns what is wrong with a text field of a payload, or NULL.
 CREATE OR REPLACE FUNCTION weir.text_problem(payload jsonb, field text)
  RETURNS text
  LANGUAGE sql

@@ -1,4 +1,4 @@
--- What is wrong with a payload's value, or NULL.
+-- Returns what is wrong with a payload's value, or NULL.
 CREATE OR REPLACE FUNCTION weir.value_problem(payload jsonb)
  RETURNS text
  LANGUAGE plpgsql
@@ -21,7 +21,7 @@ BEGIN
     ELSIF literal ~ '^[-0.]+(?:[eE]|$)' THEN
         RETURN NULL; -- zero, whatever its exponent
     ELSIF literal ~ '[eE][-+]?0*[1-9][0-9][0-9]' THEN
-        RETURN too_long; -- and nothing to reckon with
+        RETURN too_long; -- an exponent of 100 or more, which might overflow the cast below
     END IF;
     number := trim_scale(abs(literal::numeric));
     RETURN CASE WHEN scale(number) > 12 OR length(ltrim(replace(number::text, '.', ''), '0')) > 15 THEN too_long END;

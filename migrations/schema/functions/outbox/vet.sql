@@ -1,7 +1,8 @@
--- Refuses a payload that Stripe could never take. weir.enqueue() calls it. Any other insert leaves such an item to the
--- relay, which quarantines it in the same words.
+-- Refuses a payload that Stripe could never accept. weir.enqueue() calls it. With any other kind of insert, the relay
+-- finds the problem later, and quarantines the item with the same message.
 --
--- Other lanes' payloads are free: which ones send to Stripe is told by the relays, and before the first one, the lane stripe does.
+-- Only lanes that send to Stripe are checked. weir.relays says which lanes those are. If no relay has registered a lane
+-- yet, it counts as a Stripe lane only if its name is stripe.
 CREATE OR REPLACE FUNCTION weir.vet(lane text, subject_kind text, subject_ref text, payload jsonb)
  RETURNS void
  LANGUAGE plpgsql
@@ -11,14 +12,15 @@ AS $function$
 DECLARE
     problem text;
 BEGIN
-    -- Nearly all payloads are plain, and cost no more than this condition.
+    -- A quick test that nearly all payloads pass, which saves them the full check.
     IF subject_kind <> 'adjustment'
        AND NOT payload ?| '{cancel,original}'
        AND greatest(octet_length((payload ->> 'customer') || coalesce(payload ->> 'meter', payload ->> 'feature')),
                     octet_length(payload ->> 'dimensions')) <= 100
        AND octet_length(payload ->> 'value') <= 13
        AND (payload -> 'timestamp')::text COLLATE "C" ~ '^"|^[0-9]{10}$'
-       -- A path needs no set-up, however much it says. It is false where a field has another type.
+       -- A JSON path needs no set-up in each transaction, however long it is. It is false if a field has the wrong
+       -- type.
        AND payload @? 'strict $ ? (@.customer like_regex "^[!-~]+$"'
            ' && (@.meter like_regex "^[!-~]+$" || (exists(@.meter)) is unknown && @.feature like_regex "^[!-~]+$")'
            ' && (@.value >= 0 || @.value like_regex "^(?:0|[1-9][0-9]*)(?:[.][0-9]+)?$")'
