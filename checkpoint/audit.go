@@ -64,7 +64,7 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 		return AuditResult{}, fmt.Errorf("checkpoint: audit: wait for the previous audit: %w", err)
 	}
 	defer c.auditing.Release(1)
-	stop, ok := c.record()
+	stop, ok := c.startUndoLog()
 	if !ok {
 		return AuditResult{}, errNotStreaming
 	}
@@ -80,18 +80,18 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 	select {
 	case <-ctx.Done():
 		return AuditResult{}, fmt.Errorf("%w (%w)", errNotStreaming, context.Cause(ctx))
-	case kept, ok := <-r.kept:
+	case tracked, ok := <-r.tracked:
 		if !ok {
 			return AuditResult{}, ErrInterrupted
 		}
-		for exporter := range kept {
+		for exporter := range tracked {
 			for _, state := range machine.States {
 				if onlyOpen && !state.Open() {
-					r.real.Add(exporter, state, kept.Get(exporter, state))
+					r.counted.Add(exporter, state, tracked.Get(exporter, state))
 				}
 			}
 		}
-		f := AuditResult{LSN: r.at, Counted: r.real, Tracked: kept, Drift: drift(r.real, kept)}
+		f := AuditResult{LSN: r.at, Counted: r.counted, Tracked: tracked, Drift: drift(r.counted, tracked)}
 		if onlyOpen {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -107,16 +107,16 @@ func (c *Counter) audit(ctx context.Context, url string, onlyOpen bool) (AuditRe
 // position.
 type recount struct {
 	at         replication.LSN
-	real       machine.Counts
-	kept       <-chan machine.Counts
-	generation int // Counter.generation when kept was requested
+	counted    machine.Counts
+	tracked    <-chan machine.Counts
+	generation int // Counter.generation when tracked was requested
 }
 
 // recount creates a temporary slot, and counts the table in the slot's snapshot.
 //
 // THE ORDER: create the slot, ask the undo log for the slot's position, and only then count the table. The stream goes
 // on during the count, and the undo log doesn't reach far back.
-func (c *Counter) recount(ctx context.Context, url string, count counting) (r recount, err error) {
+func (c *Counter) recount(ctx context.Context, url string, count countFunc) (r recount, err error) {
 	conn, err := open(ctx, url)
 	if err != nil {
 		return r, fmt.Errorf("connect: %w", err)
@@ -131,32 +131,32 @@ func (c *Counter) recount(ctx context.Context, url string, count counting) (r re
 	if r.at, err = pglogrepl.ParseLSN(slot.ConsistentPoint); err != nil {
 		return r, fmt.Errorf("create temporary slot: %w", err)
 	}
-	r.kept, r.generation = c.await(r.at)
-	if r.real, err = c.count(ctx, slot.SnapshotName, count); err != nil {
+	r.tracked, r.generation = c.await(r.at)
+	if r.counted, err = c.count(ctx, slot.SnapshotName, count); err != nil {
 		return r, fmt.Errorf("count: %w", err)
 	}
 	return r, nil
 }
 
-// record makes the counter keep an undo log until stop is called. ok is false if the counter has no position yet.
-func (c *Counter) record() (stop func(), ok bool) {
+// startUndoLog makes the counter keep an undo log until stop is called. ok is false if the counter has no position yet.
+func (c *Counter) startUndoLog() (stop func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.at == 0 {
 		return nil, false
 	}
 	c.undo.audits++
-	c.undo.cut(c.at)
+	c.undo.discard(c.at)
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.undo.audits--
-		c.undo.cut(c.at)
+		c.undo.discard(c.at)
 	}, true
 }
 
 // await returns a channel that receives the counter's counts at a WAL position: see undoLog.ask.
-func (c *Counter) await(at replication.LSN) (kept <-chan machine.Counts, generation int) {
+func (c *Counter) await(at replication.LSN) (tracked <-chan machine.Counts, generation int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.undo.ask(at, c.at, c.counts), c.generation
@@ -216,7 +216,7 @@ func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 		// While the server waits for transactions, it doesn't notice that its client has gone. So send a cancel request
 		// when the context ends.
 		c.BuildContextWatcherHandler = func(c *pgconn.PgConn) ctxwatch.Handler {
-			return &pgconn.CancelRequestContextWatcherHandler{Conn: c, DeadlineDelay: goodbye}
+			return &pgconn.CancelRequestContextWatcherHandler{Conn: c, DeadlineDelay: closeTimeout}
 		}
 	})
 	if err != nil {
@@ -225,23 +225,23 @@ func open(ctx context.Context, url string) (*pgconn.PgConn, error) {
 	return conn.PgConn(), nil
 }
 
-// goodbye limits the time to close a connection.
-const goodbye = 5 * time.Second
+// closeTimeout limits the time to close a connection.
+const closeTimeout = 5 * time.Second
 
 // release drops the temporary slot and closes the connection. The server would drop the slot by itself, but only some
 // time after release has returned.
 func release(conn *pgconn.PgConn, slot string) {
-	ctx, cancel := context.WithTimeout(context.Background(), goodbye)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	_ = pglogrepl.DropReplicationSlot(ctx, conn, slot, pglogrepl.DropReplicationSlotOptions{})
 	_ = conn.Close(ctx)
 }
 
-// counting is Count or countOpen.
-type counting func(context.Context, pgx.Tx, machine.Counts) error
+// countFunc is Count or countOpen.
+type countFunc func(context.Context, pgx.Tx, machine.Counts) error
 
 // count counts items in the exported snapshot, however long that takes.
-func (c *Counter) count(ctx context.Context, snapshot string, count counting) (machine.Counts, error) {
+func (c *Counter) count(ctx context.Context, snapshot string, count countFunc) (machine.Counts, error) {
 	counts := c.names()
 	// The snapshot has to be set before the first query, and a pool may send one at the start of a transaction.
 	options := pgx.TxOptions{BeginQuery: "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; " +

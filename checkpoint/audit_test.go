@@ -251,8 +251,8 @@ func TestAuditDoesNotVouchForWhatCameAfter(t *testing.T) {
 	r := setUp(t)
 	b := r.resumed(source, 100)
 	commit(b, 200, replication.Change{Kind: replication.Delete})
-	real := machine.Counts{}
-	f := AuditResult{LSN: 150, Counted: real, Tracked: real}
+	counted := machine.Counts{}
+	f := AuditResult{LSN: 150, Counted: counted, Tracked: counted}
 	if !b.correct(f, b.generation) {
 		t.Fatal("not corrected")
 	}
@@ -263,8 +263,8 @@ func TestAuditDoesNotVouchForWhatCameAfter(t *testing.T) {
 	if b.correct(f, b.generation); b.inexact != 0 {
 		t.Error("the deletion at 200 is not settled")
 	}
-	real.Add("stripe", machine.Pending, 7)
-	if b.correct(AuditResult{LSN: 300, Counted: real}, b.generation-1) || pending(b) != 1 {
+	counted.Add("stripe", machine.Pending, 7)
+	if b.correct(AuditResult{LSN: 300, Counted: counted}, b.generation-1) || pending(b) != 1 {
 		t.Error("a finding of older counts has corrected these")
 	}
 }

@@ -203,7 +203,7 @@ func (c *Counter) Commit(end replication.LSN) {
 		}
 	}
 	if t.truncated {
-		c.undo.cut(end) // older snapshots now see an empty table, so no audit can use them
+		c.undo.discard(end) // older snapshots now see an empty table, so no audit can use them
 	}
 	if t.deleted != 0 || t.unknown != 0 {
 		c.inexact = end

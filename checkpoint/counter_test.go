@@ -118,9 +118,9 @@ func TestTruncateIsExact(t *testing.T) {
 	if v, _ := b.Checkpoint(); v.Inexact {
 		t.Error("inexact")
 	}
-	real := machine.Counts{}
-	real.Add("stripe", machine.Pending, 9)
-	if b.correct(AuditResult{LSN: 250, Counted: real, Tracked: machine.Counts{}}, epoch); pending(b) != 0 {
+	counted := machine.Counts{}
+	counted.Add("stripe", machine.Pending, 9)
+	if b.correct(AuditResult{LSN: 250, Counted: counted, Tracked: machine.Counts{}}, epoch); pending(b) != 0 {
 		t.Errorf("an audit from before has corrected it: %d", pending(b))
 	}
 }

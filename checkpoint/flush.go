@@ -55,8 +55,8 @@ const rowTimeout = 15 * time.Second
 
 // Run writes the row after transactions, at most once a second, until ctx ends.
 func (c *Counter) Run(ctx context.Context) error {
-	said := ""
-	defer c.note(nil)
+	lastLogged := ""
+	defer c.setFailed(nil)
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,22 +65,22 @@ func (c *Counter) Run(ctx context.Context) error {
 		}
 		err := c.Flush(ctx)
 		if ctx.Err() == nil {
-			c.note(err)
+			c.setFailed(err)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil:
-			said = ""
+			lastLogged = ""
 		case errors.Is(err, errSuperseded):
 			// Don't wake: a retry is useless until the stream has moved on.
-			if err.Error() != said {
+			if err.Error() != lastLogged {
 				c.log.Warn("checkpoint not written", "error", err)
 			}
-			said = err.Error()
-		case said == "failure "+pgerr.State(err): // logged already; compared by SQLSTATE, since the text may vary
+			lastLogged = err.Error()
+		case lastLogged == "failure "+pgerr.State(err): // logged already; compared by SQLSTATE, since the text may vary
 			c.wake()
 		default:
 			c.log.Error("checkpoint not written", "error", err, "hint", "weir keeps retrying, and logs this once; meanwhile the server keeps its log")
-			said = "failure " + pgerr.State(err)
+			lastLogged = "failure " + pgerr.State(err)
 			c.wake()
 		}
 		if wait.For(ctx, c.interval) != nil {
@@ -149,8 +149,8 @@ SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
 	return nil
 }
 
-// note stores the error of the latest write.
-func (c *Counter) note(err error) {
+// setFailed stores the error of the latest write.
+func (c *Counter) setFailed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.failed = err
@@ -184,11 +184,11 @@ const undoLimit = 1 << 18
 // audit runs, it keeps the latest changes of the counts, so that it can subtract them again. The Counter's mutex guards
 // it.
 type undoLog struct {
-	audits  int             // running audits; 0: no step is kept
-	limit   int             // the most steps to keep
-	steps   []step          // in the order of the WAL
-	cutAt   replication.LSN // the steps before this position have been discarded
-	waiting []waiter        // for positions that the stream has yet to reach
+	audits      int             // running audits; 0: no step is kept
+	limit       int             // the most steps to keep
+	steps       []step          // in the order of the WAL
+	discardedAt replication.LSN // the steps before this position have been discarded
+	waiting     []waiter        // for positions that the stream has yet to reach
 }
 
 // step is the change of one count by one transaction.
@@ -212,7 +212,7 @@ func (t *undoLog) add(s step) {
 	}
 	if len(t.steps) == t.limit {
 		half := len(t.steps) / 2
-		t.cutAt = t.steps[half-1].end
+		t.discardedAt = t.steps[half-1].end
 		t.steps = append(t.steps[:0], t.steps[half:]...)
 	}
 	t.steps = append(t.steps, s)
@@ -239,7 +239,7 @@ func (t *undoLog) ask(at, now replication.LSN, counts machine.Counts) <-chan mac
 	switch {
 	case at > now:
 		t.waiting = append(t.waiting, waiter{at, asked})
-	case at < t.cutAt:
+	case at < t.discardedAt:
 		close(asked)
 	default:
 		then := counts.Clone()
@@ -253,10 +253,10 @@ func (t *undoLog) ask(at, now replication.LSN, counts machine.Counts) <-chan mac
 	return asked
 }
 
-// cut drops all steps, so that the log begins at the position at. It closes the waiters' channels without a value.
-func (t *undoLog) cut(at replication.LSN) {
+// discard drops all steps, so that the log begins at the position at. It closes the waiters' channels without a value.
+func (t *undoLog) discard(at replication.LSN) {
 	for _, w := range t.waiting {
 		close(w.counts)
 	}
-	t.waiting, t.steps, t.cutAt = nil, nil, at
+	t.waiting, t.steps, t.discardedAt = nil, nil, at
 }

@@ -31,7 +31,7 @@ func (c *Counter) Resume(ctx context.Context, source replication.Source) (replic
 		return 0, nil
 	}
 	if v.Source != source {
-		if err := c.follow(ctx, v, source); err != nil {
+		if err := c.moveToTimeline(ctx, v, source); err != nil {
 			return 0, err
 		}
 		v.Source = source
@@ -76,8 +76,8 @@ func parseCounts(text string) (machine.Counts, error) {
 	return counts, nil
 }
 
-// follow moves the row to the new timeline, so that no relay on the old timeline can write it any more.
-func (c *Counter) follow(ctx context.Context, v Checkpoint, source replication.Source) error {
+// moveToTimeline moves the row to the new timeline, so that no relay on the old timeline can write it any more.
+func (c *Counter) moveToTimeline(ctx context.Context, v Checkpoint, source replication.Source) error {
 	tag, err := c.db.Exec(ctx, `
 UPDATE weir.checkpoints SET timeline = $4 WHERE slot = $1 AND system_identifier = $2 AND timeline = $3 AND lsn = $5::text::pg_lsn`,
 		source.Slot, source.SystemID, v.Source.Timeline, source.Timeline, v.LSN.String())
@@ -128,7 +128,7 @@ func (c *Counter) adopt(v Checkpoint) {
 		c.inexact = v.LSN
 	}
 	c.written = cmp.Or(v.WrittenAt, time.Now())
-	c.undo.cut(v.LSN)
+	c.undo.discard(v.LSN)
 	c.generation++
 }
 

@@ -61,7 +61,7 @@ func TestSnapshotOfACommitOnItsWay(t *testing.T) {
 	}
 	select {
 	case got := <-done:
-		t.Errorf("counted too early: %v", got.real.Nested())
+		t.Errorf("counted too early: %v", got.counted.Nested())
 		done <- got
 	case <-time.After(300 * time.Millisecond):
 	}
@@ -70,7 +70,7 @@ func TestSnapshotOfACommitOnItsWay(t *testing.T) {
 	if err := <-committed; err != nil {
 		t.Fatal(err)
 	}
-	if got := (<-done).real.Get("webhook", machine.Pending); got != 7 {
+	if got := (<-done).counted.Get("webhook", machine.Pending); got != 7 {
 		t.Errorf("counted %d items, want the 7 that were on their way", got)
 	}
 }

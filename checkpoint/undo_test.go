@@ -16,7 +16,7 @@ func TestTrail(t *testing.T) {
 		counts.Add("stripe", machine.Pending, n)
 		tr.add(step{end, "stripe", machine.Pending, n})
 	}
-	tr.cut(100)
+	tr.discard(100)
 	ahead := tr.ask(150, 100, counts)
 	move(110, 1)
 	move(150, 2) // ends at the mark: counts
@@ -51,7 +51,7 @@ func TestTrail(t *testing.T) {
 		t.Errorf("at 160 after the overflow: %d, want 15", got)
 	}
 	late := tr.ask(300, 204, counts)
-	tr.cut(250)
+	tr.discard(250)
 	if _, ok := <-late; ok {
 		t.Error("got counts across a cut")
 	}

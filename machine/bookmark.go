@@ -37,8 +37,8 @@ type bookmark struct {
 
 // The limits of a bookmark.
 const (
-	leastFloor   = 200  // a lower floor would save too little to be worth a bookmark
-	mostHeads    = 1000 // the floor stops at the first head that doesn't fit
+	minFloor     = 200  // a lower floor would save too little to be worth a bookmark
+	maxHeads     = 1000 // the floor stops at the first head that doesn't fit
 	bookmarkPage = 2000 // how many open items above the floor one statement reads
 	idsPerHead   = 50   // looking up one head costs as much as scanning this many settled items
 )
@@ -56,8 +56,8 @@ type openItem struct {
 type bookmarkKeeper struct {
 	current atomic.Pointer[bookmark] // nil if there is none
 
-	moving  sync.Mutex
-	awaited drawnIDs // the floor may move past these ids once their writers have ended
+	moving     sync.Mutex
+	unfinished drawnIDs // the floor may move past these ids once their writers have ended
 }
 
 func (s *Store) keeper(exporter string) *bookmarkKeeper {
@@ -118,15 +118,15 @@ func (d drawnIDs) endedBy(later drawnIDs) bool {
 // finalID records a new reading of the sequence. It returns an id up to which every item that will ever commit is
 // already visible, or 0 if this reading proves no such id.
 func (k *bookmarkKeeper) finalID(now drawnIDs) int64 {
-	before := k.awaited
+	before := k.unfinished
 	switch {
 	case len(now.writers) == 0:
-		k.awaited = now
+		k.unfinished = now
 		return now.highest
 	case before.epoch != now.epoch || before.highest > now.highest:
-		k.awaited = now
+		k.unfinished = now
 	case before.endedBy(now):
-		k.awaited = now
+		k.unfinished = now
 		return before.highest
 	}
 	return 0
@@ -151,8 +151,8 @@ func (s *Store) MoveBookmark(ctx context.Context, c Claimer) (again bool, err er
 		old = &bookmark{order: c.Order, epoch: now.epoch}
 	}
 	floor := max(old.floor, keeper.finalID(now)+1)
-	waits := floor <= old.floor+1 && now.highest-floor >= leastFloor
-	if floor < leastFloor {
+	waits := floor <= old.floor+1 && now.highest-floor >= minFloor
+	if floor < minFloor {
 		return waits, nil
 	}
 	heads, unread, err := s.readHeads(ctx, c.Exporter, old)
@@ -165,8 +165,8 @@ func (s *Store) MoveBookmark(ctx context.Context, c Claimer) (again bool, err er
 	if unread != 0 {
 		floor = min(floor, unread)
 	}
-	if len(heads) > mostHeads {
-		floor = min(floor, heads[mostHeads].id)
+	if len(heads) > maxHeads {
+		floor = min(floor, heads[maxHeads].id)
 	}
 	heads = slices.DeleteFunc(heads, func(it openItem) bool { return it.id >= floor })
 	keeper.current.Store(&bookmark{order: c.Order, epoch: now.epoch, floor: floor, heads: heads})
@@ -232,7 +232,7 @@ func (s *Store) Heads(ctx context.Context, c Claimer) (ids []int64, end int64, o
 	if b == nil {
 		return nil, 0, false, nil
 	}
-	full := len(b.heads) == mostHeads
+	full := len(b.heads) == maxHeads
 	if full && !b.hasOldHead() {
 		return nil, 0, true, nil
 	}

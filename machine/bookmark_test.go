@@ -177,8 +177,8 @@ OVERRIDING SYSTEM VALUE VALUES ($1, now() - $2::interval, 't', gen_random_uuid()
 func (f *fixture) withBookmark(order Order) Claimer {
 	f.Helper()
 	c := Claimer{Exporter: "stripe", Owner: "w1", Order: order}
-	f.succeed(errorOf(f.pool.Exec(f.Context(), `SELECT setval('weir.outbox_id_seq', $1)`, leastFloor)))
-	if floor := f.moveBookmark(c); floor != leastFloor+1 {
+	f.succeed(errorOf(f.pool.Exec(f.Context(), `SELECT setval('weir.outbox_id_seq', $1)`, minFloor)))
+	if floor := f.moveBookmark(c); floor != minFloor+1 {
 		f.Fatalf("the floor is %d", floor)
 	}
 	return c
@@ -253,7 +253,7 @@ func TestBookmarkInABacklog(t *testing.T) {
 	f.db.Exec(t, `
 INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload, source, order_key)
 SELECT 't', i, 'test', '1', '{}', 'k' || i / $1, i FROM generate_series(1, $1::int) i`, backlog)
-	for order, want := range map[Order]int64{PerKey: mostHeads + 1, PerSource: backlog + 1} {
+	for order, want := range map[Order]int64{PerKey: maxHeads + 1, PerSource: backlog + 1} {
 		c := Claimer{Exporter: "stripe", Order: order}
 		f.succeed(errorOf(f.MoveBookmark(t.Context(), c)))
 		f.wantPlainAnswers(c)
@@ -269,7 +269,7 @@ func TestSurveyOfAnEmptyLane(t *testing.T) {
 	f := newFixture(t, DefaultPolicy())
 	f.withBookmark(BestEffort)
 	got, err := f.Survey(t.Context(), []string{"stripe"})
-	if err != nil || got.OpenFrom["stripe"] != leastFloor+1 || len(got.First) != 0 {
+	if err != nil || got.OpenFrom["stripe"] != minFloor+1 || len(got.First) != 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

@@ -173,7 +173,7 @@ func settleProbes(ctx context.Context) []burst.Probe {
 		probe("overtaken", 0, func(s *Store) error { return errorOf(s.Overtaken(ctx, claims)) }),
 		probe("standing", 0, func(s *Store) error { return errorOf(s.Standing(ctx, claims)) }),
 		probe("feature rules", 0, func(s *Store) error {
-			return s.recallRules(ctx, []Item{{ID: burst.Leased.First, Payload: []byte(`{"feature": "f"}`)}})
+			return s.loadFeatureRules(ctx, []Item{{ID: burst.Leased.First, Payload: []byte(`{"feature": "f"}`)}})
 		}),
 		probe("confirm", 0, func(s *Store) error { return some(s.ConfirmEach(ctx, append(accepted, claims[0]))) }),
 		probe("report", 0, func(s *Store) error { return some(ReportApart(ctx, s.db, toStripe, refusals)) }),
@@ -224,7 +224,7 @@ func periodicProbes(ctx context.Context) []burst.Probe {
 	return []burst.Probe{
 		probe("survey", 0, func(s *Store) error { return errorOf(s.Survey(ctx, lanes)) }),
 		probe("oldest", 0, func(s *Store) error { return errorOf(s.Oldest(ctx, lanes)) }),
-		probe("overdue", 2*overdueMost, func(s *Store) error { return errorOf(s.Overdue(ctx, burst.Lane, time.Minute)) }),
+		probe("overdue", 2*maxOverdueScan, func(s *Store) error { return errorOf(s.Overdue(ctx, burst.Lane, time.Minute)) }),
 		probe("halts", 0, func(s *Store) error { return errorOf(s.Halts(ctx, burst.Lane)) }),
 		probe("unserved", 2000, func(s *Store) error { return some(s.Unserved(ctx, lanes)) }),
 		probe("attention", 0, func(s *Store) error { return errorOf(Inspect.CountAttention(ctx, s.db)) }),

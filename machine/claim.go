@@ -156,7 +156,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 		c.Scope.Mapping = nil
 	}
 	if c.Scope.Mapping != nil {
-		if err := s.keepMapping(ctx, c.Exporter, c.Scope.Mapping); err != nil {
+		if err := s.storeMapping(ctx, c.Exporter, c.Scope.Mapping); err != nil {
 			return nil, err
 		}
 	}
@@ -207,7 +207,7 @@ func (s *Store) claim(ctx context.Context, c Claimer, part string, most int, whi
 	if err := rows.Err(); err != nil {
 		return nil, fmt.Errorf("claim: %w", err)
 	}
-	if err := s.recallRules(ctx, items); err != nil {
+	if err := s.loadFeatureRules(ctx, items); err != nil {
 		return nil, err
 	}
 	return items, nil

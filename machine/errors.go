@@ -20,8 +20,8 @@ const (
 	maxDetail = 200
 )
 
-// maxAnswer limits weir.attempts.detail, in characters.
-const maxAnswer = 1000
+// maxAttemptDetail limits weir.attempts.detail, in characters.
+const maxAttemptDetail = 1000
 
 // maxProviderRef limits the provider's reference for an item, in characters. The provider chooses that text, and one
 // that is too long for the column would fail the statement that settles the whole batch.

@@ -38,8 +38,8 @@ SELECT e.name, o.age
 	return ages, err
 }
 
-// overdueMost limits how many of the oldest open items Overdue reads.
-const overdueMost = 1000
+// maxOverdueScan limits how many of the oldest open items Overdue reads.
+const maxOverdueScan = 1000
 
 // Overdue returns one of the oldest open items of exporter that has been due for longer than d, or 0 if there is none.
 func (s *Store) Overdue(ctx context.Context, exporter string, d time.Duration) (id int64, err error) {
@@ -53,5 +53,5 @@ SELECT coalesce(min(id), 0)
          ORDER BY d.exporter, d.id
          LIMIT $3) d
  WHERE CASE state WHEN 'leased' THEN lease_expires_at ELSE next_attempt_at END < clock_timestamp() - $2 * interval '1 second'`,
-		arg, toSeconds(d), overdueMost)
+		arg, toSeconds(d), maxOverdueScan)
 }

@@ -101,7 +101,7 @@ func (s *Store) Note(ctx context.Context, lane string, attempts []Attempt) error
 		column(attempts, func(a *Attempt) bool { return a.MayHaveArrived }),
 		column(attempts, func(a *Attempt) string { return a.Outcome }),
 		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.Code, maxCode) }),
-		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.Detail, maxAnswer) }),
+		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.Detail, maxAttemptDetail) }),
 		column(attempts, func(a *Attempt) string { return sanitize.Printable(a.ProviderRef, maxProviderRef) }),
 		column(attempts, func(a *Attempt) string { return a.Relay }),
 		lane, s.home.History, FirstAttemptsKept, LatestAttemptsKept)

@@ -49,29 +49,29 @@ const GuessedMeterSQL = `(d.mapping_id IS NULL AND ` + sentFeatureSQL + `)`
 
 const sentFeatureSQL = `d.first_attempt_at IS NOT NULL AND o.payload ? 'feature' AND o.payload ->> 'meter' IS NULL`
 
-// keepMappingSQL locks its rows in one order, so relays that start together can't deadlock.
-const keepMappingSQL = `
+// storeMappingSQL locks its rows in one order, so relays that start together can't deadlock.
+const storeMappingSQL = `
 INSERT INTO weir.mappings (exporter, feature, id, versions, rule)
 SELECT $1, key, $2, $3, value
   FROM jsonb_each($4::text::jsonb)
  ORDER BY key
     ON CONFLICT (exporter, feature, id) DO UPDATE SET used_at = now()`
 
-// keptMapping identifies a mapping that a Store has written to weir.mappings. It includes the history, because the row
+// storedMapping identifies a mapping that a Store has written to weir.mappings. It includes the history, because the row
 // may be missing after a failover or a restore.
-type keptMapping struct {
+type storedMapping struct {
 	history  string
 	exporter string
 	id       int64
 }
 
-// keepMapping writes an exporter's mapping to weir.mappings, unless this store has already done so.
-func (s *Store) keepMapping(ctx context.Context, exporter string, m *Mapping) error {
-	key := keptMapping{history: s.home.History, exporter: exporter, id: m.id}
+// storeMapping writes an exporter's mapping to weir.mappings, unless this store has already done so.
+func (s *Store) storeMapping(ctx context.Context, exporter string, m *Mapping) error {
+	key := storedMapping{history: s.home.History, exporter: exporter, id: m.id}
 	if _, kept := s.mappings.Load(key); kept {
 		return nil
 	}
-	if _, err := s.db.Exec(ctx, keepMappingSQL, exporter, m.id, m.versions, m.rules); err != nil {
+	if _, err := s.db.Exec(ctx, storeMappingSQL, exporter, m.id, m.versions, m.rules); err != nil {
 		return fetch.Wrap("store the lane's mapping", err)
 	}
 	if _, mayRollBack := s.db.(pgx.Tx); !mayRollBack {
@@ -86,9 +86,9 @@ SELECT d.id, ` + FeatureRuleSQL + `
   JOIN weir.outbox o ON o.id = ANY (ARRAY[d.id])
  WHERE d.id = ANY ($1::bigint[])`
 
-// recallRules sets FeatureRule in claimed items. It queries the database only if some items were attempted before and
+// loadFeatureRules sets FeatureRule in claimed items. It queries the database only if some items were attempted before and
 // may have a feature in their payload.
-func (s *Store) recallRules(ctx context.Context, items []Item) error {
+func (s *Store) loadFeatureRules(ctx context.Context, items []Item) error {
 	var ids []int64
 	retries := map[int64]*Item{}
 	for i := range items {

@@ -158,7 +158,7 @@ RETURNING d.id`
 //
 // If the database refuses some rows, the other rows are still changed, and the error names the refused ones.
 func (s *Store) Clear(ctx context.Context, f Finding) ([]int64, error) {
-	return s.find(ctx, "clear", clearSQL, f)
+	return s.applyFinding(ctx, "clear", clearSQL, f)
 }
 
 // distrustSQL dates the items' first attempt back to Finding.Exposed, so that they are sent only if an operator accepts
@@ -182,11 +182,11 @@ RETURNING d.id`
 //
 // If the database refuses some rows, the other rows are still changed, and the error names the refused ones.
 func (s *Store) Distrust(ctx context.Context, f Finding) ([]int64, error) {
-	return s.find(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
+	return s.applyFinding(ctx, "distrust", distrustSQL, f, f.Exposed, f.Cause.String())
 }
 
-// find runs sql, which begins with foundSQL, for the finding's items.
-func (s *Store) find(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
+// applyFinding runs sql, which begins with foundSQL, for the finding's items.
+func (s *Store) applyFinding(ctx context.Context, step, sql string, f Finding, more ...any) ([]int64, error) {
 	parts, err := stuckrows.Each(ctx, s.db, f.IDs, func(id int64) int64 { return id }, func(db DB, ids []int64) ([]int64, error) {
 		return NewStore(db, s.policy).changed(ctx, step, sql, append([]any{ids, f.At, s.home.History, toSeconds(f.Memory)}, more...)...)
 	})

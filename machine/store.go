@@ -25,7 +25,7 @@ type Store struct {
 	policy    Policy
 	home      Home
 	step      func() int64     // returns by how much a claim raises lease_token
-	mappings  *sync.Map        // the set of keptMapping; shared by the copies of a store
+	mappings  *sync.Map        // the set of storedMapping; shared by the copies of a store
 	bookmarks *sync.Map        // the *bookmarkKeeper of each exporter; shared too
 	starts    map[string]int64 // see From
 }

@@ -27,8 +27,8 @@ type Survey struct {
 	Attention map[string]map[State]int64
 }
 
-// attentionMost limits what Survey counts for one exporter. If there are more, the exact number doesn't matter.
-const attentionMost = 10000
+// maxAttentionCount limits what Survey counts for one exporter. If there are more, the exact number doesn't matter.
+const maxAttentionCount = 10000
 
 // surveySQL returns the statement of Survey. lanes is the SQL that lanesFrom returns.
 func surveySQL(lanes string) string {
@@ -57,7 +57,7 @@ func (s *Store) Survey(ctx context.Context, exporters []string) (Survey, error) 
 	var first, uncertain, rejected, quarantined int64
 	lanes, arg := s.lanesFrom(exporters...)
 	before := time.Now()
-	rows := fetch.Rows(ctx, s.db, "survey", surveySQL(lanes), arg, attentionMost)
+	rows := fetch.Rows(ctx, s.db, "survey", surveySQL(lanes), arg, maxAttentionCount)
 	columns := []any{&at, &waits, &v.Standbys, &v.Staged, &v.HalfSent, &exporter, &oldest, &first,
 		&uncertain, &rejected, &quarantined}
 	err := rows.Each(columns, func() error {

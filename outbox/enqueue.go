@@ -70,12 +70,12 @@ SELECT g.n, o.id, CASE WHEN o.differs THEN ` + differingKeys + ` END
        weir.existing_item(decode(g.hash, 'hex'), g.payload) o`
 )
 
-// runs limits how often insert and find are run. Another round is needed only if an existing item was removed
+// maxRounds limits how often insert and find are run. Another round is needed only if an existing item was removed
 // between the two statements.
-const runs = 10
+const maxRounds = 10
 
-// line is an item in the JSON form that the statements read.
-type line struct {
+// encodedItem is an item in the JSON form that the statements read.
+type encodedItem struct {
 	N     int    `json:"n"`
 	First bool   `json:"first"` // no earlier item of the call has the same identity
 	Hash  string `json:"hash"`
@@ -88,17 +88,17 @@ type line struct {
 func enqueue(ctx context.Context, items []Item, run anytx.Runner) (receipts []Receipt, err error) {
 	items, end := traced(ctx, items)
 	defer func() { end(err) }()
-	lines, firsts, err := encode(items)
+	encoded, firsts, err := encode(items)
 	if err != nil {
 		return nil, err
 	}
-	return write(lines, firsts, run)
+	return write(encoded, firsts, run)
 }
 
 // write runs the statements until each item has its id.
-func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
+func write(encoded []encodedItem, firsts map[string]int, run anytx.Runner) ([]Receipt, error) {
 	var mismatched []Mismatch
-	receipts := make([]Receipt, len(lines))
+	receipts := make([]Receipt, len(encoded))
 	inserted := func(scan anytx.Scan) error {
 		var id int64
 		var identity []byte
@@ -109,7 +109,7 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 		if !ok {
 			return errors.New("the database has stored an item under another identity: check the triggers on weir.outbox, and the connection's client_encoding")
 		}
-		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, false}
+		receipts[n] = Receipt{id, "weir_" + encoded[n].Hash, false}
 		return nil
 	}
 	found := func(scan anytx.Scan) error {
@@ -119,14 +119,14 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 		if err := scan(&n, &id, &keys); err != nil {
 			return err
 		}
-		receipts[n] = Receipt{id, "weir_" + lines[n].Hash, true}
+		receipts[n] = Receipt{id, "weir_" + encoded[n].Hash, true}
 		if keys != nil {
-			mismatched = append(mismatched, Mismatch{n, id, lines[n].SubjectRef, receipts[n].Identifier, *keys})
+			mismatched = append(mismatched, Mismatch{n, id, encoded[n].SubjectRef, receipts[n].Identifier, *keys})
 		}
 		return nil
 	}
-	missing := lines
-	for step := 0; step < 2*runs && len(missing) > 0; step++ {
+	missing := encoded
+	for step := 0; step < 2*maxRounds && len(missing) > 0; step++ {
 		given, err := json.Marshal(missing)
 		if err != nil {
 			return nil, fmt.Errorf("enqueue: %w", err)
@@ -138,11 +138,11 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 		if err := run(query, string(given), row); err != nil {
 			return nil, fmt.Errorf("enqueue: %w", err)
 		}
-		missing = slices.DeleteFunc(slices.Clone(missing), func(l line) bool { return receipts[l.N].ID != 0 })
+		missing = slices.DeleteFunc(slices.Clone(missing), func(l encodedItem) bool { return receipts[l.N].ID != 0 })
 	}
 	if len(missing) > 0 {
 		return nil, fmt.Errorf("enqueue: item %d (%s) conflicts with one that this transaction can't see, after %d runs: repeat the transaction",
-			missing[0].N, missing[0].SubjectRef, runs)
+			missing[0].N, missing[0].SubjectRef, maxRounds)
 	}
 	if mismatched != nil {
 		slices.SortFunc(mismatched, func(a, b Mismatch) int { return a.Index - b.Index })
@@ -152,8 +152,8 @@ func write(lines []line, firsts map[string]int, run anytx.Runner) ([]Receipt, er
 }
 
 // encode validates the items and adds their hashes. firsts has the index of the first item with each hash.
-func encode(items []Item) (lines []line, firsts map[string]int, _ error) {
-	lines, firsts = make([]line, len(items)), make(map[string]int, len(items))
+func encode(items []Item) (encoded []encodedItem, firsts map[string]int, _ error) {
+	encoded, firsts = make([]encodedItem, len(items)), make(map[string]int, len(items))
 	for n, it := range items {
 		it = it.withDefaults()
 		payload, err := it.check()
@@ -167,7 +167,7 @@ func encode(items []Item) (lines []line, firsts map[string]int, _ error) {
 		if !seen {
 			firsts[hash] = n
 		}
-		lines[n] = line{n, !seen, hash, it, it.DestinationAccount}
+		encoded[n] = encodedItem{n, !seen, hash, it, it.DestinationAccount}
 	}
-	return lines, firsts, nil
+	return encoded, firsts, nil
 }

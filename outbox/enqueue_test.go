@@ -254,8 +254,8 @@ func TestPayloadIsExact(t *testing.T) {
 func TestRunsAreBounded(t *testing.T) {
 	n := 0
 	_, err := enqueue(t.Context(), []Item{usage("usage:1")}, func(string, string, func(anytx.Scan) error) error { n++; return nil })
-	if err == nil || n != 2*runs || !strings.Contains(err.Error(), "item 0 (usage:1)") {
-		t.Errorf("want an error that names the item after %d runs of both statements, got %v after %d statements", runs, err, n)
+	if err == nil || n != 2*maxRounds || !strings.Contains(err.Error(), "item 0 (usage:1)") {
+		t.Errorf("want an error that names the item after %d runs of both statements, got %v after %d statements", maxRounds, err, n)
 	}
 }
 

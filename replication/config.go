@@ -172,8 +172,8 @@ type Flusher interface {
 	Flush(ctx context.Context) error
 }
 
-// dated is a PositionStore that also knows the time at which the WAL had reached its position.
-type dated interface{ WrittenAt() time.Time }
+// datedStore is a PositionStore that also knows the time at which the WAL had reached its position.
+type datedStore interface{ WrittenAt() time.Time }
 
 // Stream reads one slot, and reconnects whenever its connection ends. Each attempt to connect and stream is a session.
 type Stream struct {
@@ -183,21 +183,21 @@ type Stream struct {
 	log       *slog.Logger
 	state     state
 	running   atomic.Bool
-	sightings chan bool // what SawSlot was told: whether the slot is in use
+	slotInUse chan bool // what SawSlot was told: whether the slot is in use
 
 	application  atomic.Pointer[string] // the latest session's application_name; set before it streams
 	readsInserts atomic.Bool            // whether that session reads insertsPublication; set before it streams
 
 	// What one session leaves for the next. Only Run's goroutine uses it.
-	source      Source    // the WAL that was streamed last
-	end         LSN       // the end of the WAL when the session acquired the slot
-	recreateFor string    // why the slot has to be replaced; "" if it needn't be
-	streamed    time.Time // when the session began to stream; zero if it didn't
-	reading     bool      // the session has begun to read from the slot
-	pollsFor    string    // the last reason logged for Polling; "" once a session has streamed
-	connected   bool      // a connection has worked, so the URL is valid
-	walsender   int32     // the server pid of the latest session that held the slot; 0 once it has released it
-	ending      ending    // how the latest sessions ended
+	source      Source        // the WAL that was streamed last
+	end         LSN           // the end of the WAL when the session acquired the slot
+	recreateFor string        // why the slot has to be replaced; "" if it needn't be
+	streamed    time.Time     // when the session began to stream; zero if it didn't
+	reading     bool          // the session has begun to read from the slot
+	pollsFor    string        // the last reason logged for Polling; "" once a session has streamed
+	connected   bool          // a connection has worked, so the URL is valid
+	walsender   int32         // the server pid of the latest session that held the slot; 0 once it has released it
+	streak      failureStreak // how the latest sessions ended
 }
 
 // New returns a stream that passes what it reads to handler, and starts at the position that positions returns. config
@@ -205,7 +205,7 @@ type Stream struct {
 func New(config Config, handler Handler, positions PositionStore) *Stream {
 	config = config.withDefaults()
 	s := &Stream{config: config, handler: handler, positions: positions, log: config.Logger.With("slot", config.Slot)}
-	s.sightings = make(chan bool, 1)
+	s.slotInUse = make(chan bool, 1)
 	s.state.enter(Connecting, "")
 	return s
 }

@@ -76,7 +76,7 @@ func hangUp(conn *pgx.Conn) {
 
 // identify returns the Source that the connection leads to.
 func (c *connection) identify(ctx context.Context) (Source, error) {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	id, err := pglogrepl.IdentifySystem(ctx, c.pg.PgConn())
 	switch {
@@ -94,7 +94,7 @@ func (c *connection) identify(ctx context.Context) (Source, error) {
 // checkServer reads the server's version, wal_level and pid, and returns an error if the server is too old. Whether the
 // server allows logical decoding only shows when a slot is created.
 func (c *connection) checkServer(ctx context.Context) error {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	err := c.pg.QueryRow(ctx, `SELECT current_setting('server_version_num')::int, current_setting('wal_level'), pg_backend_pid()`).
 		Scan(&c.version, &c.level, &c.pid)
@@ -134,13 +134,13 @@ func (c *connection) hijack(ctx context.Context) (*wire, error) {
 // both sides more than the changes themselves. So the stream then pauses before it reads, and gets many changes at
 // once.
 const (
-	// bulk is how much the server must send without catching up with its WAL before the pauses begin: about 2,000
+	// bulkBytes is how much the server must send without catching up with its WAL before the pauses begin: about 2,000
 	// items.
-	bulk = 256 << 10
+	bulkBytes = 256 << 10
 	// readPause is the length of each pause.
 	readPause = 25 * time.Millisecond
-	// bulkGoesOn is how much must arrive during a pause for another pause to follow: above 3 MB a second.
-	bulkGoesOn = 80 << 10
+	// keepPausingBytes is how much must arrive during a pause for another pause to follow: above 3 MB a second.
+	keepPausingBytes = 80 << 10
 )
 
 // pacer is a connection that pauses before it reads while many changes arrive. A lone item is never delayed, because
@@ -152,7 +152,7 @@ type pacer struct {
 	buffer []byte // small until a read fills it: a process may have many idle streams
 	unread []byte // the part of buffer that the caller doesn't have yet
 	more   bool   // the latest read filled the buffer, so more data waits in the socket
-	behind int    // bytes read since the server had caught up; reads pause from bulk on
+	behind int    // bytes read since the server had caught up; reads pause from bulkBytes on
 }
 
 func newPacer(conn net.Conn) *pacer { return &pacer{Conn: conn, buffer: make([]byte, 16<<10)} }
@@ -181,7 +181,7 @@ func pacerOf(conn net.Conn) *pacer {
 // caughtUp records that the server has sent all of its WAL. That doesn't end pauses that have begun, since the server
 // catches up during each of them.
 func (p *pacer) caughtUp() {
-	if p != nil && p.behind < bulk {
+	if p != nil && p.behind < bulkBytes {
 		p.behind = 0
 	}
 }
@@ -198,16 +198,16 @@ func (p *pacer) Read(b []byte) (int, error) {
 }
 
 func (p *pacer) fill() error {
-	late := p.behind >= bulk && !p.more
+	late := p.behind >= bulkBytes && !p.more
 	if late {
 		time.Sleep(readPause)
 	}
-	if (p.more || late) && len(p.buffer) < 2*bulk {
-		p.buffer = make([]byte, 2*bulk)
+	if (p.more || late) && len(p.buffer) < 2*bulkBytes {
+		p.buffer = make([]byte, 2*bulkBytes)
 	}
 	n, err := p.Conn.Read(p.buffer)
 	p.unread, p.more = p.buffer[:n], n == len(p.buffer)
-	if late && n < bulkGoesOn {
+	if late && n < keepPausingBytes {
 		p.behind = 0
 	}
 	p.behind += n

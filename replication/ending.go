@@ -23,20 +23,20 @@ const (
 	failingAfter = 10
 )
 
-// ending remembers how the latest sessions failed.
-type ending struct {
-	state    string // the SQLSTATE of the last failure; "" if the error wasn't the server's
-	times    int    // sessions in a row that failed with it, without getting further in the WAL
-	fix      string // the advice for the last failure
-	news     bool   // that advice differs from the advice for the failure before
-	furthest LSN
-	remade   time.Time
+// failureStreak remembers how the latest sessions failed.
+type failureStreak struct {
+	state       string // the SQLSTATE of the last failure; "" if the error wasn't the server's
+	times       int    // sessions in a row that failed with it, without getting further in the WAL
+	fix         string // the advice for the last failure
+	fixChanged  bool   // that advice differs from the advice for the failure before
+	furthest    LSN
+	recreatedAt time.Time
 }
 
-// again notes that a session ended with err after it had received the WAL up to at. reading tells whether the session
-// had begun to read from the slot. again reports whether to replace the slot, because the server lists it as usable
+// record notes that a session ended with err after it had received the WAL up to at. reading tells whether the session
+// had begun to read from the slot. record reports whether to replace the slot, because the server lists it as usable
 // but keeps failing to read it.
-func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake bool) {
+func (e *failureStreak) record(err error, at LSN, reading bool, now time.Time) (recreate bool) {
 	state := pgerr.State(err)
 	if state != e.state || at > e.furthest {
 		e.times = 0
@@ -44,17 +44,17 @@ func (e *ending) again(err error, at LSN, reading bool, now time.Time) (remake b
 	e.state, e.furthest = state, max(at, e.furthest)
 	e.times++
 	fix := pgerr.Fix(err) // one SQLSTATE may have several causes
-	e.fix, e.news = fix, fix != e.fix
-	if e.times < recreateAfter || !reading || passing(err) || !e.remade.IsZero() && now.Sub(e.remade) < recreateEvery {
+	e.fix, e.fixChanged = fix, fix != e.fix
+	if e.times < recreateAfter || !reading || isTransient(err) || !e.recreatedAt.IsZero() && now.Sub(e.recreatedAt) < recreateEvery {
 		return false
 	}
-	e.remade, e.times, e.furthest = now, 0, 0
+	e.recreatedAt, e.times, e.furthest = now, 0, 0
 	return true
 }
 
-// passing reports whether an error is about the server or the connection, rather than about the WAL that the slot
+// isTransient reports whether an error is about the server or the connection, rather than about the WAL that the slot
 // reads.
-func passing(err error) bool {
+func isTransient(err error) bool {
 	return pgerr.State(err) == "" || pgerr.Is(err,
 		"08", // connections
 		"40", // conflicts with others
@@ -65,7 +65,7 @@ func passing(err error) bool {
 }
 
 // mode returns the stream's mode between two sessions.
-func (e *ending) mode() Mode {
+func (e *failureStreak) mode() Mode {
 	if e.times >= failingAfter {
 		return Failing
 	}
@@ -74,8 +74,8 @@ func (e *ending) mode() Mode {
 
 // level returns the log level for a message about a session: first if the session's failure is new, and Debug if the
 // same failure repeats.
-func (e *ending) level(first slog.Level) slog.Level {
-	if e.times > 1 && !e.news {
+func (e *failureStreak) level(first slog.Level) slog.Level {
+	if e.times > 1 && !e.fixChanged {
 		return slog.LevelDebug
 	}
 	return first
@@ -98,8 +98,8 @@ const (
 	shutdownLimit = 2 * time.Second
 )
 
-// again notes a request for a reply, and reports whether the server has kept asking for too long.
-func (n *shutdownDetector) again(now time.Time, at LSN) bool {
+// record notes a request for a reply, and reports whether the server has kept asking for too long.
+func (n *shutdownDetector) record(now time.Time, at LSN) bool {
 	if now.Sub(n.last) > 3*shutdownPause || at != n.at {
 		n.since, n.at = now, at
 	}

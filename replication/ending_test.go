@@ -88,10 +88,10 @@ func TestSlotOfAnotherIsNotWaitedFor(t *testing.T) {
 
 // A limit on the database and one on the role have the same SQLSTATE. The log must name each fix once.
 func TestEachFixIsLoggedOnce(t *testing.T) {
-	var e ending
+	var e failureStreak
 	var got []slog.Level
 	for _, routine := range []string{"CheckMyDatabase", "CheckMyDatabase", "InitializeSessionUserId", "InitializeSessionUserId"} {
-		e.again(&pgconn.PgError{Code: "53300", Routine: routine}, 0, false, time.Now())
+		e.record(&pgconn.PgError{Code: "53300", Routine: routine}, 0, false, time.Now())
 		got = append(got, e.level(slog.LevelWarn))
 	}
 	if want := []slog.Level{slog.LevelWarn, slog.LevelDebug, slog.LevelWarn, slog.LevelDebug}; !slices.Equal(got, want) {

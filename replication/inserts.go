@@ -41,7 +41,7 @@ func (c Config) insertsReadable(ctx context.Context, db DB) (readable bool, err 
 	if c.OnInsert == nil {
 		return false, nil
 	}
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	err = db.QueryRow(ctx, insertsReadableSQL, c.Slot, insertsPublication, c.Publication).Scan(&readable)
 	if err != nil {

@@ -19,8 +19,8 @@ type DB interface {
 	QueryRow(ctx context.Context, sql string, args ...any) pgx.Row
 }
 
-// brief limits the time of a command that doesn't wait for locks or for other transactions.
-func brief(ctx context.Context) (context.Context, context.CancelFunc) {
+// withShortTimeout limits the time of a command that doesn't wait for locks or for other transactions.
+func withShortTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, 15*time.Second)
 }
 
@@ -84,7 +84,7 @@ func Inspect(ctx context.Context, db DB, slot string) (SlotInfo, error) {
 
 // inspect is Inspect, but also returns synchronous_standby_names if the slot exists. watchSlot needs both.
 func inspect(ctx context.Context, db DB, slot string) (info SlotInfo, standbyNames string, err error) {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	info = SlotInfo{Exists: true}
 	var confirmed, server int64

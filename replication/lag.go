@@ -12,8 +12,8 @@ import (
 // LSN is a position in the write-ahead log: an unsigned 64-bit byte offset, printed as X/X.
 type LSN = pglogrepl.LSN
 
-// mark says that the WAL had reached the position end at the time at.
-type mark struct {
+// walSample says that the WAL had reached the position end at the time at.
+type walSample struct {
 	end LSN
 	at  time.Time
 }
@@ -26,48 +26,48 @@ const (
 	recordLongest = 4 * walPage // the longest ordinary record
 )
 
-func (m mark) passed(received LSN) bool {
+func (m walSample) passed(received LSN) bool {
 	return m.end <= received || m.end%walPage == 0 && m.end-received < recordLongest
 }
 
-// marksApart thins out the samples: two of them are at least 1/256 of the lag apart. So even a lag of a month has
+// samplesPerLag thins out the samples: two of them are at least 1/256 of the lag apart. So even a lag of a month has
 // only a few thousand samples.
-const marksApart = 256
+const samplesPerLag = 256
 
 // lag has what one stream knows about the age of its position.
 //
 // Invariant: samples ascend, and the stream has passed none of them.
 type lag struct {
 	received LSN
-	marks    []mark
+	samples  []walSample
 	current  time.Time // everything written before this has been received
 	commit   time.Time // of the transaction that is being received; zero if there is none
 
 	// The WAL from resumed to began was written before the stream started, so it has no samples, only the times of its
 	// commits. Between those, it is assumed to have been written at an even rate. resumed.at is zero if that time is
 	// unknown.
-	resumed, began mark
+	resumed, began walSample
 }
 
-func newLag(resumed, began mark) lag {
+func newLag(resumed, began walSample) lag {
 	l := lag{received: resumed.end, resumed: resumed, began: began}
 	l.add(began)
 	return l
 }
 
-func (l *lag) add(m mark) {
+func (l *lag) add(m walSample) {
 	if m.passed(l.received) {
 		l.reach(m.at)
 		return
 	}
-	if n := len(l.marks); n > 0 {
-		first := l.marks[0]
-		last := l.marks[n-1]
-		if m.end <= last.end || m.at.Sub(last.at) < m.at.Sub(first.at)/marksApart {
+	if n := len(l.samples); n > 0 {
+		first := l.samples[0]
+		last := l.samples[n-1]
+		if m.end <= last.end || m.at.Sub(last.at) < m.at.Sub(first.at)/samplesPerLag {
 			return
 		}
 	}
-	l.marks = append(l.marks, m)
+	l.samples = append(l.samples, m)
 }
 
 func (l *lag) reach(at time.Time) {
@@ -80,21 +80,21 @@ func (l *lag) reach(at time.Time) {
 func (l *lag) advance(received LSN, commit time.Time) {
 	if !l.commit.IsZero() && commit.IsZero() {
 		l.reach(l.commit)
-		l.resumed = mark{end: received, at: l.commit}
+		l.resumed = walSample{end: received, at: l.commit}
 	}
 	l.received = received
 	l.commit = commit
-	for len(l.marks) > 0 && l.marks[0].passed(received) {
-		l.reach(l.marks[0].at)
-		l.marks = l.marks[1:]
+	for len(l.samples) > 0 && l.samples[0].passed(received) {
+		l.reach(l.samples[0].at)
+		l.samples = l.samples[1:]
 	}
 }
 
 // at returns the lag at now.
 func (l *lag) at(now time.Time) time.Duration {
 	written := now
-	if len(l.marks) > 0 {
-		written = l.marks[0].at
+	if len(l.samples) > 0 {
+		written = l.samples[0].at
 	}
 	switch {
 	case !l.commit.IsZero():

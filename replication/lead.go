@@ -36,12 +36,12 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 			}
 			s.connected = true
 		}
-		reason, unread, err := s.taken(ctx, standby)
+		reason, unread, err := s.whyTaken(ctx, standby)
 		if err != nil {
 			return nil, SlotInfo{}, err
 		}
 		if reason == "" {
-			c, slot, err := s.seize(ctx)
+			c, slot, err := s.tryToLead(ctx)
 			if c != nil || err != nil {
 				return c, slot, err
 			}
@@ -70,7 +70,7 @@ const standbyLongest = time.Minute
 // SawSlot is safe for concurrent use.
 func (s *Stream) SawSlot(inUse bool) {
 	select {
-	case s.sightings <- inUse:
+	case s.slotInUse <- inUse:
 	default:
 	}
 }
@@ -86,7 +86,7 @@ func (s *Stream) standBy(ctx context.Context) error {
 			return ctx.Err()
 		case <-pause.C:
 			return nil
-		case inUse := <-s.sightings:
+		case inUse := <-s.slotInUse:
 			if inUse {
 				wasInUse = true
 				pause.Reset(standbyPause + standbyPause/4)
@@ -98,13 +98,13 @@ func (s *Stream) standBy(ctx context.Context) error {
 	return nil
 }
 
-// taken returns why the slot isn't available now, or "" if it looks free. unread reports that the slot is taken, but
+// whyTaken returns why the slot isn't available now, or "" if it looks free. unread reports that the slot is taken, but
 // no relay receives its changes.
 //
 // THE ORDER: read the slot's state, then the lock's holder. A relay takes the lock before the slot, so in this order a
 // process that has the slot without the lock can't be a relay.
-func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, unread bool, err error) {
-	ctx, cancel := brief(ctx)
+func (s *Stream) whyTaken(ctx context.Context, standby *pgx.Conn) (reason string, unread bool, err error) {
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	slot, err := Inspect(ctx, standby, s.config.Slot)
 	if err != nil {
@@ -115,7 +115,7 @@ func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, u
 		return "", false, err
 	}
 	s.state.sawSlot(slot)
-	if err := own(s.config.Slot, slot, standby.Config().Database); err != nil {
+	if err := checkOwnership(s.config.Slot, slot, standby.Config().Database); err != nil {
 		return "", false, err // it isn't weir's slot, so waiting for it would never end
 	}
 	if s.walsender != h.PID && s.walsender != slot.ActivePID {
@@ -144,9 +144,9 @@ func (s *Stream) taken(ctx context.Context, standby *pgx.Conn) (reason string, u
 // connection.lock.
 func lockSlot(slot string) string { return fmt.Sprintf("%.58s_lock", slot) }
 
-// seize opens a replication connection and takes the lock. It returns a nil connection if another process was
+// tryToLead opens a replication connection and takes the lock. It returns a nil connection if another process was
 // faster.
-func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
+func (s *Stream) tryToLead(ctx context.Context) (*connection, SlotInfo, error) {
 	c, err := open(ctx, s.config)
 	if err != nil {
 		return nil, SlotInfo{}, err
@@ -172,7 +172,7 @@ func (s *Stream) seize(ctx context.Context) (*connection, SlotInfo, error) {
 // Any role can take an advisory lock. If a role that can't be a relay holds it, relays use a temporary slot as their
 // lock instead: only a role with REPLICATION can create one, and it is dropped when its connection ends.
 func (c *connection) lock(ctx context.Context) (bool, error) {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	var mine bool
 	if err := c.pg.QueryRow(ctx, `SELECT pg_try_advisory_lock(hashtextextended('weir slot ' || $1, 0))`, c.config.Slot).Scan(&mine); err != nil {

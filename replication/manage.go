@@ -36,7 +36,7 @@ func Create(ctx context.Context, config Config, positions PositionStore) (LSN, e
 // a new one and counts the table again. Drop returns nil if there is no such slot.
 func Drop(ctx context.Context, config Config) error {
 	return manage(ctx, config, func(c *connection, source Source, slot SlotInfo) error {
-		if err := own(source.Slot, slot, c.pg.Config().Database); err != nil {
+		if err := checkOwnership(source.Slot, slot, c.pg.Config().Database); err != nil {
 			return err
 		}
 		return c.drop(ctx, source.Slot)
@@ -172,7 +172,7 @@ func Rehearse(ctx context.Context, config Config) (r Rehearsal, err error) {
 
 // listen streams from the slot until the server's first message.
 func (c *connection) listen(ctx context.Context, slot string) error {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	w, err := c.hijack(ctx)
 	if err != nil {

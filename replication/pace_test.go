@@ -51,7 +51,7 @@ func (f *fake) lone() time.Duration {
 
 func TestLoneItemsNeverWait(t *testing.T) {
 	playPaced(t, func(f *fake) {
-		for i := range 2 * bulk / 300 {
+		for i := range 2 * bulkBytes / 300 {
 			if late := f.lone(); late != 0 {
 				t.Fatalf("item %d was read after %v", i, late)
 			}
@@ -72,9 +72,9 @@ func TestBulkIsReadLate(t *testing.T) {
 			}
 			items += n
 		}
-		send(itemsOf(bulk), 0)
+		send(itemsOf(bulkBytes), 0)
 		for range 5 {
-			send(itemsOf(bulkGoesOn), readPause)
+			send(itemsOf(keepPausingBytes), readPause)
 		}
 		f.lone()
 		if late := f.lone(); late != 0 {
@@ -89,7 +89,7 @@ func TestBulkIsReadLate(t *testing.T) {
 // A bulk ends without a word; the next item comes some time later.
 func TestLoneItemLongAfterABulk(t *testing.T) {
 	playPaced(t, func(f *fake) {
-		f.write(transaction(itemsOf(bulk)))
+		f.write(transaction(itemsOf(bulkBytes)))
 		<-time.After(time.Second)
 		if late := f.lone(); late != 0 {
 			t.Errorf("late by %v", late)
@@ -99,12 +99,12 @@ func TestLoneItemLongAfterABulk(t *testing.T) {
 
 func TestBulkIsCutWithinAMessage(t *testing.T) {
 	playPaced(t, func(f *fake) {
-		f.write(transaction(itemsOf(bulk)))
+		f.write(transaction(itemsOf(bulkBytes)))
 		for _, piece := range [][]byte{transaction(2000)[:123_457], transaction(2000)[123_457:]} {
 			f.write(piece)
 		}
 		f.lone()
-		if got, want := f.log.count(), itemsOf(bulk)+2000+1; got != want {
+		if got, want := f.log.count(), itemsOf(bulkBytes)+2000+1; got != want {
 			t.Errorf("%d changes, want %d", got, want)
 		}
 	})
@@ -128,7 +128,7 @@ func TestEndDuringAPause(t *testing.T) {
 	for name, test := range ends {
 		t.Run(name, func(t *testing.T) {
 			playPaced(t, func(f *fake) {
-				f.write(transaction(itemsOf(bulk)))
+				f.write(transaction(itemsOf(bulkBytes)))
 				began := time.Now()
 				test.end(f)
 				if err := f.result(); !test.want(err) {

@@ -32,12 +32,12 @@ type receiver struct {
 	commit    time.Time // of the latest transaction, by the server's clock
 	open      time.Time // the same by this process's clock; zero once that transaction is complete
 
-	due     time.Time // when the next status update is sent
-	told    time.Time // when the latest status update was sent
-	heard   time.Time // when the latest message was handled, or a part of one arrived
-	partial int       // bytes received of a message that isn't complete yet
-	asked   shutdownDetector
-	warned  string // the server's latest warning
+	due         time.Time // when the next status update is sent
+	lastStatus  time.Time // when the latest status update was sent
+	lastMessage time.Time // when the latest message was handled, or a part of one arrived
+	partial     int       // bytes received of a message that isn't complete yet
+	shutdown    shutdownDetector
+	warned      string // the server's latest warning
 }
 
 // run receives until the connection or ctx ends. It never returns nil.
@@ -46,13 +46,13 @@ type receiver struct {
 // transactions arrive faster than it handles them.
 func (r *receiver) run(ctx context.Context) error {
 	now := time.Now()
-	r.heard, r.due = now, now
+	r.lastMessage, r.due = now, now
 	if r.config.OnMessage != nil {
 		r.config.OnMessage(nil)
 	}
 	for {
 		if !now.Before(r.due) {
-			if err := r.tell(now, true); err != nil {
+			if err := r.sendStatus(now, true); err != nil {
 				return err
 			}
 		}
@@ -63,9 +63,9 @@ func (r *receiver) run(ctx context.Context) error {
 		if message == nil {
 			now = time.Now()
 			if n := r.wire.frontend.ReadBufferLen(); n != r.partial {
-				r.partial, r.heard = n, now // a long message is arriving slowly, so the server isn't silent
+				r.partial, r.lastMessage = n, now // a long message is arriving slowly, so the server isn't silent
 			}
-			if silent := now.Sub(r.heard); silent > r.config.silence() {
+			if silent := now.Sub(r.lastMessage); silent > r.config.silence() {
 				return fmt.Errorf("%w for %v", errSilent, silent.Round(time.Millisecond))
 			}
 			continue
@@ -78,15 +78,15 @@ func (r *receiver) run(ctx context.Context) error {
 			r.config.OnAdvance()
 		}
 		now = time.Now()
-		r.heard = now
+		r.lastMessage = now
 	}
 }
 
-// tell sends a status update, and asks for a reply if reply is true. The reply says how far the server has read
+// sendStatus sends a status update, and asks for a reply if reply is true. The reply says how far the server has read
 // its WAL, even if that WAL had no changes for weir. So the position advances in a busy database whose outbox is idle.
-func (r *receiver) tell(now time.Time, reply bool) error {
+func (r *receiver) sendStatus(now time.Time, reply bool) error {
 	r.confirmed = max(r.confirmed, min(r.positions.Confirmed(), r.received))
-	r.told, r.due = now, now.Add(r.config.statusEvery())
+	r.lastStatus, r.due = now, now.Add(r.config.statusEvery())
 	if err := r.wire.sendStatus(now, r.confirmed, reply); err != nil {
 		return fmt.Errorf("send status: %w", err)
 	}
@@ -165,7 +165,7 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 		}
 		return nil
 	case pgoutput.BeginEvent:
-		r.asked = shutdownDetector{}
+		r.shutdown = shutdownDetector{}
 		r.commit = e.Commit
 		r.open = time.Now().Add(-max(0, data.ServerTime.Sub(r.commit)))
 		r.handler.Begin(e.Commit)
@@ -192,11 +192,11 @@ func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 		return nil
 	}
 	now := time.Now()
-	if r.asked.again(now, r.received) {
+	if r.shutdown.record(now, r.received) {
 		return errStopping
 	}
 	// Reply at once, but no sooner than shutdownPause after the previous reply.
-	if next := r.told.Add(shutdownPause); next.Before(r.due) {
+	if next := r.lastStatus.Add(shutdownPause); next.Before(r.due) {
 		r.due = next
 	}
 	return nil
@@ -213,9 +213,9 @@ func (r *receiver) finish(ctx context.Context) error {
 	if store, ok := r.positions.(Flusher); ok {
 		flushed = fetch.Wrap("flush the position store", store.Flush(ctx))
 	}
-	told := r.tell(time.Now(), false)
-	if told == nil {
-		told = r.wire.end(ctx)
+	sent := r.sendStatus(time.Now(), false)
+	if sent == nil {
+		sent = r.wire.end(ctx)
 	}
-	return errors.Join(flushed, told)
+	return errors.Join(flushed, sent)
 }

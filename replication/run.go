@@ -29,18 +29,18 @@ func (s *Stream) Run(ctx context.Context) error {
 	defer s.running.Store(false)
 	reason := ""
 	for failures := 0; ; failures++ {
-		s.state.enter(s.ending.mode(), reason)
+		s.state.enter(s.streak.mode(), reason)
 		s.streamed, s.reading = time.Time{}, false
 		err := s.runSession(ctx)
 		if ctx.Err() != nil {
 			s.state.enter(Stopped, "shut down")
 			return nil
 		}
-		if !s.streamed.IsZero() && retires(err) {
+		if !s.streamed.IsZero() && isStepDown(err) {
 			s.state.change(func(st *Status) { st.RetiredAt = time.Now() })
 		}
 		if why, ok := errors.AsType[*standbyError](err); ok {
-			s.stayAway(ctx, why)
+			s.waitWhileSynchronous(ctx, why)
 			failures = 0
 			continue
 		}
@@ -57,13 +57,13 @@ func (s *Stream) Run(ctx context.Context) error {
 			failures = 0
 		}
 		reason = pgerr.Text(err)
-		if s.ending.again(err, s.Status().Received, s.reading, time.Now()) && s.recreateFor == "" {
+		if s.streak.record(err, s.Status().Received, s.reading, time.Now()) && s.recreateFor == "" {
 			s.recreateFor = ReasonUnreadable
 		}
-		s.state.enter(s.ending.mode(), reason)
+		s.state.enter(s.streak.mode(), reason)
 		s.state.change(func(st *Status) { st.Reconnects++ })
 		delay := s.config.backoff(failures)
-		s.log.Log(ctx, s.ending.level(slog.LevelWarn), "replication: interrupted; polling until the stream is back",
+		s.log.Log(ctx, s.streak.level(slog.LevelWarn), "replication: interrupted; polling until the stream is back",
 			append([]any{"error", err, "retry_in", delay}, pgerr.Attrs(err)...)...)
 		if wait.For(ctx, delay) != nil {
 			s.state.enter(Stopped, "shut down")
@@ -72,8 +72,8 @@ func (s *Stream) Run(ctx context.Context) error {
 	}
 }
 
-// retires reports whether a stream has ended because its server is giving up the role of the primary.
-func retires(err error) bool {
+// isStepDown reports whether a stream has ended because its server is giving up the role of the primary.
+func isStepDown(err error) bool {
 	return errors.Is(err, errEnded) || errors.Is(err, errStopping) || errors.Is(err, connect.ErrFenced)
 }
 

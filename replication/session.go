@@ -31,7 +31,7 @@ func (s *Stream) session(ctx context.Context) error {
 	if slot, err = s.enforceLimit(ctx, c, slot); err != nil {
 		return err
 	}
-	if err := s.giveWay(ctx, c, slot); err != nil {
+	if err := s.refuseSynchronous(ctx, c, slot); err != nil {
 		return err
 	}
 	if err := checkPublication(ctx, c.pg, s.config.Publication); err != nil {
@@ -47,7 +47,7 @@ func (s *Stream) session(ctx context.Context) error {
 
 // enforceLimit drops the slot if it retains more than Config.MaxRetainedWAL. It returns the slot as it is then.
 func (s *Stream) enforceLimit(ctx context.Context, c *connection, slot SlotInfo) (SlotInfo, error) {
-	if err := own(s.config.Slot, slot, c.pg.Config().Database); err != nil {
+	if err := checkOwnership(s.config.Slot, slot, c.pg.Config().Database); err != nil {
 		return slot, err
 	}
 	if s.config.MaxRetainedWAL == 0 || slot.RetainedBytes <= s.config.MaxRetainedWAL {
@@ -155,14 +155,14 @@ func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LS
 		return fmt.Errorf("start replication at %s: %w", at, err)
 	}
 	s.source, s.streamed = source, time.Now()
-	s.log.Log(ctx, s.ending.level(slog.LevelInfo), "replication: streaming", "at", at, "system", source.SystemID, "timeline", source.Timeline)
+	s.log.Log(ctx, s.streak.level(slog.LevelInfo), "replication: streaming", "at", at, "system", source.SystemID, "timeline", source.Timeline)
 	return s.receive(ctx, w, undo, at)
 }
 
 // receive runs a receiver on an open stream.
 func (s *Stream) receive(ctx context.Context, w *wire, undo func(), at LSN) error {
-	resumed := mark{end: at}
-	if store, ok := s.positions.(dated); ok {
+	resumed := walSample{end: at}
+	if store, ok := s.positions.(datedStore); ok {
 		resumed.at = store.WrittenAt()
 	}
 	r := &receiver{wire: w, config: s.config, handler: s.handler, positions: s.positions, state: &s.state,

@@ -19,9 +19,9 @@ import (
 
 // This file creates, checks and drops the replication slot and its publication.
 
-// own returns an error if the slot isn't weir's, or if it belongs to another database, and so to another
+// checkOwnership returns an error if the slot isn't weir's, or if it belongs to another database, and so to another
 // relay. Slot names are shared by all databases of a server.
-func own(name string, slot SlotInfo, database string) error {
+func checkOwnership(name string, slot SlotInfo, database string) error {
 	const hint = "set replication.slot to another slot name, one that nothing else on this server uses"
 	switch {
 	case !slot.Exists:
@@ -67,7 +67,7 @@ func (c *connection) whileExported(ctx context.Context, count func() error) erro
 	var ending crash.Group
 	ending.Go(func() {
 		if wait.For(counting, exportFor) == nil {
-			ctx, cancel := brief(ctx)
+			ctx, cancel := withShortTimeout(ctx)
 			defer cancel()
 			_, _ = c.pg.Exec(ctx, "SELECT") // if the connection is lost, its next command fails too
 		}
@@ -134,7 +134,7 @@ var errIncomplete = errors.New("the publication doesn't have everything that wei
 
 // checkPublication returns an error unless the publication has everything that package pgoutput decodes.
 func checkPublication(ctx context.Context, db DB, name string) error {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	var complete bool
 	var published []string

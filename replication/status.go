@@ -90,7 +90,7 @@ func (s *state) enterWithLag(mode Mode, reason string, lags bool) {
 
 // begin records that a stream starts at resumed, and that the server's WAL ends at end. This may be another WAL than
 // the previous stream's, so the positions may go down. It returns the time of the latest commit received.
-func (s *state) begin(resumed mark, end LSN) time.Time {
+func (s *state) begin(resumed walSample, end LSN) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := &s.status
@@ -98,7 +98,7 @@ func (s *state) begin(resumed mark, end LSN) time.Time {
 	st.Confirmed = resumed.end
 	st.ServerEnd = max(resumed.end, end)
 	st.LastMessage = time.Now()
-	s.lag = newLag(resumed, mark{end: end, at: st.LastMessage})
+	s.lag = newLag(resumed, walSample{end: end, at: st.LastMessage})
 	return st.LastCommit
 }
 
@@ -119,7 +119,7 @@ func (s *state) progress(received, serverEnd LSN, commit, open time.Time) {
 func (s *state) compare(end LSN, at time.Time) {
 	s.status.ServerEnd = max(s.status.ServerEnd, end)
 	if s.status.Mode == Streaming {
-		s.lag.add(mark{end: end, at: at})
+		s.lag.add(walSample{end: end, at: at})
 	}
 }
 

@@ -61,7 +61,7 @@ func (e *standbyError) Fix() string {
 
 // checkStandbyNames returns a *standbyError if the server's setting matches application.
 func checkStandbyNames(ctx context.Context, db DB, application string) error {
-	ctx, cancel := brief(ctx)
+	ctx, cancel := withShortTimeout(ctx)
 	defer cancel()
 	var setting string
 	err := db.QueryRow(ctx, `SELECT current_setting('synchronous_standby_names')`).Scan(&setting)
@@ -80,9 +80,9 @@ func (c *connection) application() string {
 	return c.pg.PgConn().ParameterStatus("application_name")
 }
 
-// giveWay returns a *standbyError if synchronous_standby_names matches the stream. It
+// refuseSynchronous returns a *standbyError if synchronous_standby_names matches the stream. It
 // then also drops the slot, since the server would keep WAL for it that nobody reads.
-func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) error {
+func (s *Stream) refuseSynchronous(ctx context.Context, c *connection, slot SlotInfo) error {
 	application := c.application()
 	s.application.Store(&application)
 	err := checkStandbyNames(ctx, c.pg, application)
@@ -98,9 +98,9 @@ func (s *Stream) giveWay(ctx context.Context, c *connection, slot SlotInfo) erro
 	return err
 }
 
-// stayAway enters the mode Polling, and waits until it is time for another session:
+// waitWhileSynchronous enters the mode Polling, and waits until it is time for another session:
 // when the setting changes, the connection breaks, or a slot exists that has to be dropped.
-func (s *Stream) stayAway(ctx context.Context, why *standbyError) {
+func (s *Stream) waitWhileSynchronous(ctx context.Context, why *standbyError) {
 	reason := why.Error() + "; " + why.Fix()
 	if s.pollsFor != reason {
 		s.log.Warn("replication: polling instead of streaming", "reason", why.Error(), "hint", why.Fix())

@@ -55,7 +55,7 @@ coalesce(d.streamed,
 -- Chooses the routes of the items that the CTE due has locked. For each pair of customer and meter, one item can get a
 -- single call, unless a call for that pair is in flight. At most :calls items get one, and items that can't use the
 -- stream come first. The remaining items go to the stream if they can, and otherwise aren't claimed.
-, turns AS MATERIALIZED (
+, candidates AS MATERIALIZED (
     SELECT d.id, d.first_attempt_at, d.streamed, :may_overflow AS may_overflow,
            concat(o.payload ->> 'customer', ' ', coalesce(:meters::text::jsonb ->> :name_of_meter, :name_of_meter)) COLLATE "C" AS key
       FROM due d
@@ -63,14 +63,14 @@ coalesce(d.streamed,
 ), calls AS (
     SELECT ARRAY(SELECT id
                    FROM (SELECT DISTINCT ON (key) id, may_overflow
-                           FROM turns
+                           FROM candidates
                           WHERE streamed IS NOT TRUE AND key <> ALL (:busy::text[])
                           ORDER BY key, may_overflow, id) firsts
                   ORDER BY may_overflow, id
                   LIMIT :calls) AS ids
 ), routed AS (
     SELECT id, first_attempt_at, id <> ALL (calls.ids) AS overflows
-      FROM turns, calls
+      FROM candidates, calls
      WHERE may_overflow OR id = ANY (calls.ids)
 )
 
