@@ -73,7 +73,7 @@ var endless = mutant{name: "no horizon", edits: []edit{
 }}
 
 // ageless takes away the rule for old items, which would also keep an item from being sent past its horizon.
-var ageless = edit{"machine/old.go", "return !now.Before(exposed.Add(a.Memory))", "return false"}
+var ageless = edit{"machine/old_items.go", "return !now.Before(exposed.Add(a.Memory))", "return false"}
 
 // TestMutantHorizon shows that a weir without a horizon is caught.
 func TestMutantHorizon(t *testing.T) {
