@@ -27,32 +27,32 @@ type receiver struct {
 	state     *state
 	decoder   *pgoutput.Decoder
 
-	received  LSN       // everything that ended before it has been handed over
-	confirmed LSN       // what the server was told last, and durable in the position store
+	received  LSN       // the handler has everything that ended before this position
+	confirmed LSN       // the position last sent to the server; durable in the position store
 	commit    time.Time // of the latest transaction, by the server's clock
-	open      time.Time // the same by this process's clock, until that transaction has been received
+	open      time.Time // the same by this process's clock; zero once that transaction is complete
 
-	due     time.Time // when the next status update goes out
-	told    time.Time // when the latest one went out
-	heard   time.Time // when the latest message had been dealt with, or a part of one came
-	partial int       // bytes of a message that is not whole yet
-	asked   shutdownDetector
-	warned  string // the server's latest warning
+	due         time.Time // when the next status update is sent
+	lastStatus  time.Time // when the latest status update was sent
+	lastMessage time.Time // when the latest message was handled, or a part of one arrived
+	partial     int       // bytes received of a message that isn't complete yet
+	shutdown    shutdownDetector
+	warned      string // the server's latest warning
 }
 
 // run receives until the connection or ctx ends. It never returns nil.
 //
-// It checks the clock after every message, not only if there is none, so that it sends status updates even while
+// It checks the clock after every message, not only when it is idle, so that it sends status updates even while
 // transactions arrive faster than it handles them.
 func (r *receiver) run(ctx context.Context) error {
 	now := time.Now()
-	r.heard, r.due = now, now
+	r.lastMessage, r.due = now, now
 	if r.config.OnMessage != nil {
 		r.config.OnMessage(nil)
 	}
 	for {
 		if !now.Before(r.due) {
-			if err := r.tell(now, true); err != nil {
+			if err := r.sendStatus(now, true); err != nil {
 				return err
 			}
 		}
@@ -63,9 +63,9 @@ func (r *receiver) run(ctx context.Context) error {
 		if message == nil {
 			now = time.Now()
 			if n := r.wire.frontend.ReadBufferLen(); n != r.partial {
-				r.partial, r.heard = n, now // a long message over a slow line is no silence
+				r.partial, r.lastMessage = n, now // a long message is arriving slowly, so the server isn't silent
 			}
-			if silent := now.Sub(r.heard); silent > r.config.silence() {
+			if silent := now.Sub(r.lastMessage); silent > r.config.silence() {
 				return fmt.Errorf("%w for %v", errSilent, silent.Round(time.Millisecond))
 			}
 			continue
@@ -78,15 +78,15 @@ func (r *receiver) run(ctx context.Context) error {
 			r.config.OnAdvance()
 		}
 		now = time.Now()
-		r.heard = now
+		r.lastMessage = now
 	}
 }
 
-// tell sends a status update, and asks for a reply. The reply says how far the server has read its log, even if that
-// had no changes for weir. So the position advances in a busy database whose outbox is idle.
-func (r *receiver) tell(now time.Time, reply bool) error {
+// sendStatus sends a status update, and asks for a reply if reply is true. The reply says how far the server has read
+// its WAL, even if that WAL had no changes for weir. So the position advances in a busy database whose outbox is idle.
+func (r *receiver) sendStatus(now time.Time, reply bool) error {
 	r.confirmed = max(r.confirmed, min(r.positions.Confirmed(), r.received))
-	r.told, r.due = now, now.Add(r.config.statusEvery())
+	r.lastStatus, r.due = now, now.Add(r.config.statusEvery())
 	if err := r.wire.sendStatus(now, r.confirmed, reply); err != nil {
 		return fmt.Errorf("send status: %w", err)
 	}
@@ -110,8 +110,9 @@ func (r *receiver) message(message pgproto3.BackendMessage) error {
 	return &pgoutput.DecodeError{Message: "stream", Field: "message", Need: "CopyData", Got: fmt.Sprintf("%T", message)}
 }
 
-// notice ends the stream if the server skips a publication. Other warnings have the same SQLSTATE, such as that about an
-// absent standby of synchronized_standby_slots, and messages are translated. So the server's routine decides.
+// notice ends the stream if the server warns that it skips a publication. It recognises that warning by the name of the
+// server's routine, because messages may be translated, and other warnings have the same SQLSTATE, such as the one
+// about a missing standby in synchronized_standby_slots.
 func (r *receiver) notice(n *pgproto3.NoticeResponse) error {
 	if n.Code == notInState && n.Routine == "LoadPublications" {
 		return fmt.Errorf("%w: %s", errUnpublished, n.Message)
@@ -164,7 +165,7 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 		}
 		return nil
 	case pgoutput.BeginEvent:
-		r.asked = shutdownDetector{}
+		r.shutdown = shutdownDetector{}
 		r.commit = e.Commit
 		r.open = time.Now().Add(-max(0, data.ServerTime.Sub(r.commit)))
 		r.handler.Begin(e.Commit)
@@ -177,8 +178,9 @@ func (r *receiver) walData(data pglogrepl.XLogData) error {
 	return nil
 }
 
-// keepalive handles a message that says how far the server has read. Within a transaction, that isn't a position from
-// which the stream can continue. Outside of one, the handler has had everything before it.
+// keepalive handles a message that says how far the server has read its WAL. Between transactions, the handler has
+// everything before that position, so received advances to it. Within a transaction it doesn't, since the stream
+// couldn't resume from there.
 func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 	r.wire.pace.caughtUp()
 	if !r.decoder.InTransaction() {
@@ -190,19 +192,19 @@ func (r *receiver) keepalive(k pglogrepl.PrimaryKeepaliveMessage) error {
 		return nil
 	}
 	now := time.Now()
-	if r.asked.again(now, r.received) {
+	if r.shutdown.record(now, r.received) {
 		return errStopping
 	}
-	// At once, unless the server has been answered just now.
-	if next := r.told.Add(shutdownPause); next.Before(r.due) {
+	// Reply at once, but no sooner than shutdownPause after the previous reply.
+	if next := r.lastStatus.Add(shutdownPause); next.Before(r.due) {
 		r.due = next
 	}
 	return nil
 }
 
-// finish ends a stream in order: it saves the last position, reports it to the server, and closes the connection.
+// finish ends a stream cleanly: it saves the last position, reports it to the server, and closes the connection.
 //
-// THE ORDER: flush, status, CopyDone.
+// THE ORDER: flush the position store, send the status update, send CopyDone.
 func (r *receiver) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.config.FlushTimeout)
 	defer cancel()
@@ -211,9 +213,9 @@ func (r *receiver) finish(ctx context.Context) error {
 	if store, ok := r.positions.(Flusher); ok {
 		flushed = fetch.Wrap("flush the position store", store.Flush(ctx))
 	}
-	told := r.tell(time.Now(), false)
-	if told == nil {
-		told = r.wire.end(ctx)
+	sent := r.sendStatus(time.Now(), false)
+	if sent == nil {
+		sent = r.wire.end(ctx)
 	}
-	return errors.Join(flushed, told)
+	return errors.Join(flushed, sent)
 }

@@ -14,9 +14,10 @@ import (
 
 // session acquires the slot, and streams from it until the connection or ctx ends.
 //
-// THE ORDER: lock, limit, publication, slot, position, stream. Only the holder of the lock may judge and drop a slot. A
-// slot that retains too much is dropped even if nothing can be streamed. The publication must exist before the slot,
-// which reads with the catalog of its own time.
+// THE ORDER: take the lock, enforce the WAL limit, check the publication, check or create the slot, get the position,
+// stream. The lock comes first, since only its holder may check and drop a slot. The limit comes next, so that a slot
+// that retains too much is dropped even if nothing can be streamed. The publication must exist before the slot is
+// created, since a slot decodes each change with the catalog as it was at the time.
 func (s *Stream) session(ctx context.Context) error {
 	c, slot, err := s.acquire(ctx)
 	if err != nil {
@@ -30,7 +31,7 @@ func (s *Stream) session(ctx context.Context) error {
 	if slot, err = s.enforceLimit(ctx, c, slot); err != nil {
 		return err
 	}
-	if err := s.giveWay(ctx, c, slot); err != nil {
+	if err := s.refuseSynchronous(ctx, c, slot); err != nil {
 		return err
 	}
 	if err := checkPublication(ctx, c.pg, s.config.Publication); err != nil {
@@ -46,7 +47,7 @@ func (s *Stream) session(ctx context.Context) error {
 
 // enforceLimit drops the slot if it retains more than Config.MaxRetainedWAL. It returns the slot as it is then.
 func (s *Stream) enforceLimit(ctx context.Context, c *connection, slot SlotInfo) (SlotInfo, error) {
-	if err := own(s.config.Slot, slot, c.pg.Config().Database); err != nil {
+	if err := checkOwnership(s.config.Slot, slot, c.pg.Config().Database); err != nil {
 		return slot, err
 	}
 	if s.config.MaxRetainedWAL == 0 || slot.RetainedBytes <= s.config.MaxRetainedWAL {
@@ -74,7 +75,7 @@ func (s *Stream) position(ctx context.Context, c *connection, source Source, slo
 	return s.recreate(ctx, c, source, slot, reason)
 }
 
-// unusable returns why the stream can't go on from at with this slot, or "" if it can.
+// unusable returns why this slot can't be streamed from the position at, or "" if it can.
 func (s *Stream) unusable(source Source, slot SlotInfo, at LSN) string {
 	switch {
 	case s.recreateFor != "":
@@ -135,7 +136,7 @@ func (s *Stream) recreate(ctx context.Context, c *connection, source Source, slo
 	return at, nil
 }
 
-// stream reads from at until the connection or ctx ends. It never returns nil.
+// stream reads the slot from the position at, until the connection or ctx ends. It never returns nil.
 func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LSN) error {
 	publications, err := s.choosePublications(ctx, c.pg)
 	if err != nil {
@@ -154,14 +155,14 @@ func (s *Stream) stream(ctx context.Context, c *connection, source Source, at LS
 		return fmt.Errorf("start replication at %s: %w", at, err)
 	}
 	s.source, s.streamed = source, time.Now()
-	s.log.Log(ctx, s.ending.level(slog.LevelInfo), "replication: streaming", "at", at, "system", source.SystemID, "timeline", source.Timeline)
+	s.log.Log(ctx, s.streak.level(slog.LevelInfo), "replication: streaming", "at", at, "system", source.SystemID, "timeline", source.Timeline)
 	return s.receive(ctx, w, undo, at)
 }
 
 // receive runs a receiver on an open stream.
 func (s *Stream) receive(ctx context.Context, w *wire, undo func(), at LSN) error {
-	resumed := mark{end: at}
-	if store, ok := s.positions.(dated); ok {
+	resumed := walSample{end: at}
+	if store, ok := s.positions.(datedStore); ok {
 		resumed.at = store.WrittenAt()
 	}
 	r := &receiver{wire: w, config: s.config, handler: s.handler, positions: s.positions, state: &s.state,
