@@ -13,8 +13,9 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
-// A lane with a new key claims nothing until it knows the key's account: see exporter.Credentialed. So no item can show
-// why the account stays unknown. This file asks the provider instead, and shows the wait as a pause of the lane.
+// A lane with a new API key claims nothing until it knows which account the key belongs to: see exporter.Credentialed.
+// Since no item is sent, no failed call can show why the account stays unknown. This file therefore checks the
+// provider, and shows the wait in the status as a pause of the lane.
 
 const (
 	// accountCheckEvery is the time between two checks of a provider that is down, as between the probes of a paused lane.
@@ -23,13 +24,13 @@ const (
 	accountCheckWithin = 5 * time.Second
 )
 
-// accountWait is a lane's wait for the account of its key. It is safe for concurrent use.
+// accountWait is the state of a lane that waits to learn the account of its API key. It is safe for concurrent use.
 type accountWait struct {
-	news    chan struct{} // wakes the job
+	news    chan struct{} // wakes the job of awaitingAccount
 	current atomic.Pointer[accountPause]
 }
 
-// accountPause is why the account is unknown, by the latest check. It is never changed.
+// accountPause says why the latest check couldn't read the account. It is immutable.
 type accountPause struct {
 	reason  string // as in LaneStatus.Paused
 	cause   string // as in last_error
@@ -37,7 +38,7 @@ type accountPause struct {
 	pause   *Pause
 }
 
-// wake says that the wait may have begun or ended.
+// wake tells the job that the wait may have begun or ended.
 func (w *accountWait) wake() {
 	select {
 	case w.news <- struct{}{}:
@@ -45,7 +46,7 @@ func (w *accountWait) wake() {
 	}
 }
 
-// show puts the wait into a lane's status, if there is one.
+// show adds the wait to a lane's status, if the lane is waiting.
 func (w *accountWait) show(s *LaneStatus) {
 	if p := w.current.Load(); p != nil {
 		s.Paused = p.reason
@@ -54,12 +55,13 @@ func (w *accountWait) show(s *LaneStatus) {
 	}
 }
 
-// awaitsAccount reports whether the lane stands aside only because the account of its key is unknown.
+// awaitsAccount reports whether the lane sends nothing only because the account of its API key is unknown.
 func (s *sender) awaitsAccount() bool {
 	return keyaccount.IsUnread(s.peers.Self().Lanes[s.name].Aside)
 }
 
-// awaitingAccount checks the provider while the lane awaits its account, and has the relay report at once when it is known.
+// awaitingAccount returns the job that checks the provider while the account is unknown. As soon as the account is
+// known, the job has the relay update its row in weir.relays.
 func (s *sender) awaitingAccount() job.Job {
 	return job.Paced(job.Job{Wake: s.account.news}, func(ctx context.Context) time.Duration {
 		if !s.awaitsAccount() {
@@ -73,15 +75,16 @@ func (s *sender) awaitingAccount() job.Job {
 		switch {
 		case p == nil:
 			s.peers.Hurry()
-		case p.reason != schedule.Unreachable: // it takes a person, and the provider may limit reads
+		// Only an operator can fix this, and the provider may limit reads, so check less often.
+		case p.reason != schedule.Unreachable:
 			return recheckEvery
 		}
 		return accountCheckEvery
 	})
 }
 
-// checkAccount asks the provider for the account, and returns why it is still unknown. It returns nil if it is known, or
-// if ctx has ended.
+// checkAccount asks the provider for the account, and returns why the account is still unknown. It returns nil if the
+// account is known, or if ctx has ended.
 func (s *sender) checkAccount(ctx context.Context) *accountPause {
 	began := time.Now()
 	var err error
@@ -110,7 +113,7 @@ func (s *sender) knowsAccount() bool {
 	return ok && placed.Place()["account"] != ""
 }
 
-// noteAccountFailure records the outcome of a check that began at began, and logs it if its reason is new.
+// noteAccountFailure records the outcome of a failed check, and logs it if its reason differs from the previous one.
 func (s *sender) noteAccountFailure(o *exporter.Outcome, began time.Time) *accountPause {
 	now := time.Now()
 	call := failedCall(o, now, now.Sub(began))
@@ -128,12 +131,12 @@ func (s *sender) noteAccountFailure(o *exporter.Outcome, began time.Time) *accou
 	if before == nil || before.reason != p.reason {
 		s.log.Warn("lane can't send", "reason", p.reason, "code", o.Code, "detail", o.Detail,
 			"hint", "its key is new, so its items wait until the key's account can be read", "problem", delivery.CantSend.Code)
-		s.peers.Hurry() // its report says why the lane waits
+		s.peers.Hurry() // so that weir.relays shows why the lane waits
 	}
 	return p
 }
 
-// pauseReason returns the reason of a pause that a failure of this kind begins.
+// pauseReason returns the reason to show for a pause that was caused by a failure of this kind.
 func pauseReason(health exporter.Health) string {
 	switch health {
 	case exporter.Unauthorized:

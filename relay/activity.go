@@ -13,11 +13,12 @@ import (
 
 // Activity is what a lane has done since the relay was started.
 type Activity struct {
-	// Committed is how many new items the stream has announced. Only the relay that streams counts them.
+	// Committed is how many new items the relay has seen in the WAL. Only the relay that reads the WAL counts them.
 	Committed int64
 	// Outcomes is how many attempts have ended, by exporter.Kind.
 	Outcomes [exporter.Quarantined + 1]int64
-	// Stale is how many outcomes were given up, since their items had moved on, or the database was another copy.
+	// Stale is how many outcomes were discarded, because their items had been claimed again or finished, or because the
+	// relay had reached another copy of the database, as after a failover.
 	Stale int64
 	// Probes is how many calls were made while the breaker was open.
 	Probes int64
@@ -27,20 +28,20 @@ type Activity struct {
 	Answers Histogram
 	// Calling is the sum of the durations of all calls.
 	Calling time.Duration
-	// Pause is the latest pause, which may be over, or nil. It is never changed.
+	// Pause is the latest pause, which may be over, or nil. The value that it points to is immutable.
 	Pause *Pause
 }
 
-// Pause is a time in which the breaker stopped a lane's claims.
+// Pause is a period in which the circuit breaker stopped a lane's claims.
 type Pause struct {
 	Since  time.Time    `json:"since"`
-	Causes []FailedCall `json:"causes"` // the last calls before it
+	Causes []FailedCall `json:"causes"` // the last failed calls before the pause
 	Probes int          `json:"probes"`
-	Latest []FailedCall `json:"latest"` // of the probes
+	Latest []FailedCall `json:"latest"` // the latest failed probes
 }
 
-// FailedCall is a call that the provider didn't accept, by the first of its items. A check has neither an Item nor
-// a Tenant.
+// FailedCall is a call that the provider didn't accept. Item and Tenant are those of the call's first item. They are
+// empty for a check, which sends no item.
 type FailedCall struct {
 	At     time.Time     `json:"at"`
 	Took   time.Duration `json:"took"`
@@ -49,7 +50,7 @@ type FailedCall struct {
 	Cause  string        `json:"cause"` // as in last_error
 }
 
-// keptCalls limits each list of a Pause.
+// keptCalls limits the length of Pause.Causes and Pause.Latest.
 const keptCalls = 5
 
 // activity counts what a lane does.
@@ -60,7 +61,7 @@ type activity struct {
 
 	mu     sync.Mutex
 	calls  Activity
-	failed []FailedCall // since the provider last worked
+	failed []FailedCall // the latest failed calls since the last healthy one
 }
 
 func (a *activity) on(e event) {
@@ -86,7 +87,7 @@ func (a *activity) on(e event) {
 	}
 }
 
-// called counts a call, and follows the lane's pauses.
+// called counts a call, and updates the record of the lane's latest pause.
 func (a *activity) called(c callJudged) {
 	first, took, now := &c.items[0], c.during.Duration(), c.at
 	a.mu.Lock()
@@ -130,12 +131,12 @@ func failedCall(o *exporter.Outcome, at time.Time, took time.Duration) FailedCal
 	return FailedCall{At: at, Took: took, Cause: cause.String()}
 }
 
-// withCall returns a new list of the latest calls.
+// withCall returns a copy of calls with latest appended, limited to the last keptCalls.
 func withCall(calls []FailedCall, latest FailedCall) []FailedCall {
 	return append(slices.Clone(calls[max(0, len(calls)-keptCalls+1):]), latest)
 }
 
-// afterProbe returns the pause with one more probe that has failed.
+// afterProbe returns a copy of the pause with one more failed probe.
 func (p *Pause) afterProbe(call FailedCall) *Pause {
 	return &Pause{Since: p.Since, Causes: p.Causes, Probes: p.Probes + 1, Latest: withCall(p.Latest, call)}
 }
@@ -162,7 +163,7 @@ func bucket(d time.Duration) int {
 	return i
 }
 
-// Plus returns h with the counts of o added so many times; -1 subtracts them.
+// Plus returns h + times*o, bucket by bucket. With times = -1, it subtracts o.
 func (h Histogram) Plus(o Histogram, times int64) Histogram {
 	for i := range h {
 		h[i] += times * o[i]
@@ -181,8 +182,8 @@ func (h Histogram) Within(d time.Duration) (n int64) {
 // Count returns how many durations there are.
 func (h Histogram) Count() int64 { return h.Within(time.Hour) }
 
-// Quantile estimates the duration below which the share q lies, as if each bucket were filled evenly. It returns ten
-// minutes at most, and 0 if h is empty.
+// Quantile estimates the q-quantile, for q from 0 to 1, by linear interpolation within a bucket. It returns ten minutes
+// at most, and 0 if h is empty.
 func (h Histogram) Quantile(q float64) time.Duration {
 	rank, ms := q*float64(h.Count()), 0.0
 	for i := 0; i < len(bounds) && rank > 0; i++ {

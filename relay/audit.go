@@ -13,13 +13,15 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/timeout"
 )
 
-// These are the relay's audits of the items. weir.audits says whose turn each is.
+// This file has the relay's audits, which count the items by state and find items that lack one of their two rows. The
+// relays share this work, and coordinate it through weir.audits.
 
-// censusFor is how long a relay keeps counts after a scrape. One that nobody scrapes asks the database for none.
+// censusFor is how long after a metrics scrape a relay keeps its counts up to date. A relay that nobody scrapes doesn't
+// query them.
 const censusFor = 10 * time.Minute
 
-// takeCensus gives the metrics of a relay that doesn't stream the counts of the one that does. If none does, it reports
-// that the audit has to count.
+// takeCensus gets the counts by state for the metrics of a relay that doesn't read the WAL. It copies them from the
+// checkpoint of the relay that does. If they aren't available there, it returns true: auditItems has to count.
 func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 	if r.streaming() == nil || time.Since(time.Unix(r.scraped.Load(), 0)) > censusFor {
 		r.census.Store(nil)
@@ -30,7 +32,8 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	counts, found, _ := checkpoint.Live(ctx, r.config.Pool, r.config.Replication.Slot) // after an error, the audit counts
+	// After an error, found is false, and auditItems counts instead.
+	counts, found, _ := checkpoint.Live(ctx, r.config.Pool, r.config.Replication.Slot)
 	if !found {
 		return true
 	}
@@ -45,7 +48,7 @@ func (r *Relay) takeCensus(ctx context.Context) (count bool) {
 	return false
 }
 
-// auditItems continues the paged audit that the relays share, and publishes its result.
+// auditItems continues the audit of all items, which the relays run together page by page, and publishes its result.
 func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
@@ -73,8 +76,8 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 // auditWait limits the time of an audit, which waits for the transactions that are running when it begins.
 const auditWait = 10 * time.Minute
 
-// Audit counts the table at one position in the log, compares with the counts that follow the stream, and corrects
-// these. Only the relay that streams can do it.
+// Audit counts the items in the table as of one WAL position. It compares the result with the counts that the relay
+// maintains from the WAL, and corrects those. Only the relay that reads the WAL can do this.
 func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	if r.stream == nil {
 		return checkpoint.AuditResult{}, errors.New("relay: audit: a relay without a stream has no counts")
@@ -84,8 +87,9 @@ func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	return r.counter.Audit(ctx, r.config.Replication.URL)
 }
 
-// auditCounts audits the counts of the open items, and all counts only if there is a sign that they are wrong. That
-// can't be paged: the stream's counts are those of one position in the log, and only a snapshot has the same.
+// auditCounts audits the counts of the open items. It audits all counts only if there is a sign that they are wrong,
+// because a full audit can't be split into pages: the counts from the WAL are exact for one WAL position, and only a
+// single snapshot of the table can match them.
 func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error) {
 	if view, _ := r.counter.Checkpoint(); !view.Inexact {
 		bounded, cancel := context.WithTimeout(ctx, auditWait)
@@ -100,7 +104,8 @@ func (r *Relay) auditCounts(ctx context.Context) (checkpoint.AuditResult, error)
 // auditInterval is the time between audits of the state counts, each of which reads the open items.
 const auditInterval = 6 * time.Hour
 
-// recount calls auditCounts every auditInterval, and soon after the counts have become inexact. It checks every so often.
+// recount returns the job that calls auditCounts every auditInterval, and soon after the counts have become inexact.
+// The argument says how often the job tests whether an audit is due.
 func (r *Relay) recount(every time.Duration) job.Job {
 	rest := auditInterval
 	scan := audit.Scan{Kind: "counts/" + r.config.Replication.Slot, First: rest, Least: rest, Most: rest, Run: func(ctx context.Context) (any, error) {

@@ -13,32 +13,34 @@ import (
 )
 
 const (
-	// canaryEvery is how long an outage lasts before its first canary, and how often one is sent again.
+	// canaryEvery is how long an outage lasts before its first canary is sent, and how often a canary is sent again.
 	canaryEvery = 15 * time.Second
-	// canaryBackoff is the factor by which the time between new canaries grows. That makes eight in an outage's first day.
+	// canaryBackoff is the factor by which the time between new canaries grows. That gives eight canaries in the first
+	// day of an outage.
 	canaryBackoff = 4
-	// longestCanaryGap ends that growth.
+	// longestCanaryGap is the longest time between two new canaries.
 	longestCanaryGap = 24 * time.Hour
 )
 
-// canaries chooses the items that a paused lane sends without a check, since a provider may refuse only the check.
+// canaries chooses the canaries of an outage. A paused lane normally sends an item only after the provider has passed a
+// check. But a provider may refuse the check and still accept items, so a few items are sent without one: the canaries.
 //
-// An item that may have arrived becomes uncertain if the outage outlasts its horizon, while sending it again costs nothing
-// more. So the lane repeats the same few items. But those may fail by their own fault, so it adds one with another key
-// now and then, ever more rarely.
+// Each new canary is a risk: an item that may have arrived becomes uncertain if the outage outlasts its horizon.
+// Sending the same item again adds no risk, so the lane repeats the same few items. But those may fail because of their
+// own content, so the lane adds an item with another key now and then, at growing intervals.
 //
 // It is safe for concurrent use.
 type canaries struct {
 	mu       sync.Mutex
-	began    time.Time     // the first probe since the lane's last success
-	open     []int64       // the canaries that may have arrived; the first is repeated next
-	domains  []string      // of all that may have arrived, also if they aren't open any more
-	repeatAt time.Time     // from then on, an item may go that was sent before
-	untried  time.Time     // when the latest item went that wasn't
-	gap      time.Duration // from then to the next, while any canary is open
+	began    time.Time     // time of the first probe since the lane's last success
+	open     []int64       // ids of open canaries that may have arrived; the first is repeated next
+	domains  []string      // failure domains of all canaries that may have arrived, open or not
+	repeatAt time.Time     // earliest time at which an item that was sent before may be a canary
+	untried  time.Time     // when an item that was never sent before last became a canary
+	gap      time.Duration // least time from then to the next new canary, while any canary is open
 }
 
-// follow starts afresh if the lane has had a success since the outage began.
+// follow resets the canaries if this is a new outage: the lane has had a success since the recorded one began.
 func (c *canaries) follow(succeeded, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +70,7 @@ func (c *canaries) admit(it *machine.Item, domain string, now time.Time) bool {
 	return true
 }
 
-// takesUntried needs mu.
+// takesUntried reports whether an item that was never sent may become a canary now. mu must be held.
 func (c *canaries) takesUntried(domain string, now time.Time) bool {
 	if len(c.open) == 0 {
 		return now.Sub(c.untried) >= canaryEvery
@@ -76,7 +78,7 @@ func (c *canaries) takesUntried(domain string, now time.Time) bool {
 	return now.Sub(c.untried) >= c.gap && !slices.Contains(c.domains, domain)
 }
 
-// ended takes the outcome of a canary.
+// ended records the outcome of a canary.
 func (c *canaries) ended(it *machine.Item, domain string, o exporter.Outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +88,7 @@ func (c *canaries) ended(it *machine.Item, domain string, o exporter.Outcome) {
 		c.open = append(c.open, it.ID)
 		c.domains = append(c.domains, domain)
 		c.gap = min(max(c.gap*canaryBackoff, canaryEvery), longestCanaryGap)
-	case o.Health == exporter.NotCalled: // it has shown nothing, so the next item may go
+	case o.Health == exporter.NotCalled: // the provider wasn't tested, so the next item may be a canary
 		c.untried = time.Time{}
 	}
 }
@@ -98,7 +100,7 @@ func (c *canaries) anyOpen() bool {
 	return len(c.open) > 0
 }
 
-// toRepeat returns the canary that is next, if it is time to repeat one. That one is last in line from then on.
+// toRepeat returns the next canary to send again, if it is time to, and moves it to the end of the queue.
 func (c *canaries) toRepeat(now time.Time) (id int64, found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,7 +112,7 @@ func (c *canaries) toRepeat(now time.Time) (id int64, found bool) {
 	return id, true
 }
 
-// forget takes a canary that isn't open any more.
+// forget removes a canary that isn't open any more.
 func (c *canaries) forget(id int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

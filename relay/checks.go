@@ -19,7 +19,7 @@ import (
 
 // These are the relay's regular checks of the database: its schema, clock, commits and slots.
 
-// compareSchema checks whether somebody has dropped something that the relay or its producers need.
+// compareSchema checks whether somebody has dropped a database object that the relay or its producers need.
 func (r *Relay) compareSchema(ctx context.Context) {
 	if r.config.ties().Missing == nil {
 		return
@@ -28,7 +28,7 @@ func (r *Relay) compareSchema(ctx context.Context) {
 	defer cancel()
 	missing, err := r.config.ties().Missing(ctx)
 	switch {
-	case err != nil: // unknown
+	case err != nil: // the result is unknown, so the reported state stays
 	case missing == "":
 		r.trouble.works(r.log, "", StepSchema)
 	default:
@@ -36,7 +36,7 @@ func (r *Relay) compareSchema(ctx context.Context) {
 	}
 }
 
-// named adds to err who holds the lock for which a check has waited.
+// named adds the session that holds the lock to err, if a check has failed while waiting for a lock.
 func (r *Relay) named(ctx context.Context, err error) error {
 	if !locks.IsLocked(err) {
 		return err
@@ -50,11 +50,11 @@ func (r *Relay) named(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %v: %s", err, holders[0], holders[0].End)
 }
 
-// commitPatience is how long a commit may wait for a standby before the relay reports a trouble.
+// commitPatience is how long a commit may wait for a synchronous standby before the relay reports a Trouble.
 const commitPatience = 5 * time.Second
 
-// commits checks whether commits succeed. Reads work even if they don't, so only a commit proves that the trouble is
-// over.
+// commits reports a Trouble while commits hang. Reads work even then, so only a successful test commit ends the
+// Trouble.
 func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	switch {
 	case seen.Waits > commitPatience:
@@ -68,16 +68,17 @@ func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	}
 }
 
-// billsPeaks reports whether a lane has a meter of max or unique.
+// billsPeaks reports whether a lane has a meter whose aggregate is max or unique.
 func (r *Relay) billsPeaks(lane string) bool {
 	type meter struct{ Exporter, Aggregate string }
 	var meters []meter
-	_ = json.Unmarshal(r.config.ties().Meters, &meters) // a relay that counts no usage has none
+	// A relay that aggregates no usage has no meters.
+	_ = json.Unmarshal(r.config.ties().Meters, &meters)
 	return slices.Contains(meters, meter{lane, "max"}) || slices.Contains(meters, meter{lane, "unique"})
 }
 
-// compareClocks compares the database's clock with the providers', or with this machine's if none of those is known.
-// ahead is how far it is ahead of this machine's.
+// compareClocks compares the database's clock with the providers' clocks, or with this machine's if no provider's is
+// known. ahead is how far the database's clock is ahead of this machine's.
 func (r *Relay) compareClocks(ahead time.Duration) {
 	wrong := &server.ClockError{Ahead: ahead, Of: "this machine's"}
 	for _, l := range r.lanes {
@@ -99,8 +100,8 @@ func (r *Relay) compareClocks(ahead time.Duration) {
 	}
 }
 
-// lookForSlots finds slots that relays have left behind, and for which the server keeps its log for ever. It logs each
-// once.
+// lookForSlots finds replication slots that relays have left behind, for which the server would keep WAL for ever. It
+// logs each slot once.
 func (r *Relay) lookForSlots(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()

@@ -17,25 +17,25 @@ import (
 )
 
 // claimer is the first part of a lane. It waits until the lane may send, claims items that are due, and passes them to
-// the sender. Package due says which. This file has the usual ways, by the ids of wakes and by the pages of a sweep. The
-// files beside it have turns among keys, moves that are handed over, rows that the database refuses, and claims whose
-// replies were lost.
+// the sender. Package due says which items. This file has the two usual kinds of claim: by the ids in wakes, and by the
+// pages of a sweep. The other claimer_*.go files cover round-robin among keys, the overflow, moving rows from an
+// application's outbox table, rows that the database refuses, and claims whose replies were lost.
 //
 // One goroutine runs a claimer, and no other touches its own fields.
 type claimer struct {
 	*laneShared
 	sender  *sender  // gets the claimed items, and knows which keys are in flight
-	settler *settler // is asked whether it has room, and told when items wait for its outcomes
+	settler *settler // limits claims while many outcomes wait; is told when items wait for those
 
-	foundRuns   bool // most items of the latest claim followed others
+	foundRuns   bool // at least half of the latest claim's items followed another in a run
 	sieving     claimSieving
 	lost        lostClaims
 	overflowing overflowing
 
-	desk            *handover.Desk // has the moves of outbox tables
+	desk            *handover.Desk // offers statements that move rows from an outbox table
 	noHandoverUntil time.Time
 
-	calls       context.Context // of the claims and their calls, while run lasts
+	calls       context.Context // for claims and their calls; valid during run
 	cancelCalls context.CancelFunc
 }
 
@@ -49,13 +49,14 @@ type claimed struct {
 	lease
 	items []machine.Item
 	more  bool // there may be more to do at once
-	ahead int  // how many of the items have to wait for a slot
+	ahead int  // how many of the items have to wait for a slot: see sender_ahead.go
 
-	woken int // how many of the items wakes have found
-	swept int // how many of them sweeps have found
+	woken int // how many of the items were found by wakes
+	swept int // how many were found by sweeps
 }
 
-// run claims and sends items until ctx ends. Claims and calls use the context sending, which lasts longer.
+// run claims and sends items until ctx ends. Claims and calls use the context sending, which ends later, so that they
+// can finish during a shutdown.
 func (c *claimer) run(ctx, sending context.Context) {
 	failures := 0
 	c.calls = nil
@@ -87,7 +88,7 @@ func (c *claimer) run(ctx, sending context.Context) {
 }
 
 // awaitPermission waits until nothing in the relay or its database forbids claims, and returns the store with which to
-// claim. It returns nil if ctx ends first. A pause for the destination's sake is decided by room.
+// claim. It returns nil if ctx ends first. Pauses that the destination causes are handled by the method room instead.
 func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 	for ctx.Err() == nil {
 		if c.pause.active() {
@@ -98,7 +99,7 @@ func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 		if store == nil {
 			return nil
 		}
-		// While another relay sends in this lane, the lane isn't stuck.
+		// Waiting for another relay that sends this lane doesn't count as being stuck.
 		if c.peers != nil && !c.peers.Await(ctx, c.name, c.standAside) {
 			return nil
 		}
@@ -109,13 +110,14 @@ func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 		if !c.trouble.fails("", StepCommit) {
 			return store
 		}
-		wait(ctx, time.Second) // a claim would count as an attempt, but never return its items
+		// Commits hang. A claim would use up an attempt of its items, but never return them.
+		wait(ctx, time.Second)
 	}
 	return nil
 }
 
-// room returns how many items may be claimed at now: none while too many outcomes wait, and otherwise what the limits,
-// the rate and the breaker allow.
+// room returns how many items may be claimed at now: none while too many outcomes wait to be saved, and otherwise what
+// the concurrency limit, the rate limit and the circuit breaker allow.
 func (c *claimer) room(now time.Time) schedule.Permit {
 	if c.settler.full() || c.settler.keepsTooMany() {
 		return schedule.Permit{}
@@ -123,11 +125,11 @@ func (c *claimer) room(now time.Time) schedule.Permit {
 	return c.flow.Room(now)
 }
 
-// claimRoom is what a claim may take.
+// claimRoom says how many items a claim may take, on the lane's usual route and on its overflow.
 type claimRoom struct {
-	schedule.Permit      // by the usual route
-	overflows       bool // the claim chooses the routes
-	spare           int  // it may then take so many items, whatever their routes
+	schedule.Permit      // for the usual route
+	overflows       bool // the overflow is open, so the claim chooses each item's route
+	spare           int  // if so, the most items that it may take on both routes together
 }
 
 func (c *claimer) roomOnBothRoutes(now time.Time) claimRoom {
@@ -138,7 +140,8 @@ func (c *claimer) roomOnBothRoutes(now time.Time) claimRoom {
 	return room
 }
 
-// isEmpty reports whether nothing may be claimed. While the overflow is full, only items that wait for their turns may.
+// isEmpty reports whether nothing may be claimed. While the overflow is open but full, only items that are queued for
+// round-robin may be claimed; turnsWait says whether there are any.
 func (r claimRoom) isEmpty(turnsWait bool) bool {
 	return r.spare == 0 && (r.Items == 0 || r.overflows && !turnsWait)
 }
@@ -147,8 +150,8 @@ func (r claimRoom) isEmpty(turnsWait bool) bool {
 type claimStep struct {
 	items    int           // how many it has claimed
 	more     bool          // there may be more to do at once
-	deferred time.Duration // the longest delay of items that went back only to wait for their key's turn
-	roomAt   time.Time     // when the rate lets the next item go that waits for its turn; zero if none waits for that
+	deferred time.Duration // the longest delay of items that were handed back because their key is busy
+	roomAt   time.Time     // when the rate limit admits the next item queued for round-robin, or zero
 }
 
 // claimAndSend claims as many items as room allows, and passes them to the sender.
@@ -193,8 +196,8 @@ func (c *claimer) claimAndSend(ctx context.Context, store *machine.Store, room c
 	return step, err
 }
 
-// ahead returns how many items to claim besides those for free slots: see sender_ahead.go. Runs make claims large
-// anyway, and keep their slots for long.
+// ahead returns how many items to claim beyond the free slots: see sender_ahead.go. It returns 0 after a claim of runs,
+// since those claims are large anyway, and runs occupy their slots for long.
 func (c *claimer) ahead(room schedule.Permit) int {
 	if c.foundRuns || !c.sender.mayClaimAhead() {
 		return 0
@@ -202,11 +205,13 @@ func (c *claimer) ahead(room schedule.Permit) int {
 	return room.Ahead
 }
 
-// claim claims up to n items, by wakes, by a page of a sweep, or together with their move.
+// claim claims up to n items: those of wakes, a page of a sweep, or the items that moving rows from an outbox table
+// creates (see claimer_handover.go).
 func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claimed, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
-	if toDo := c.due.State(); toDo.Ready > 0 || toDo.Paging { // it isn't just a poll
+	// Items are waiting, so unlike a mere poll, this claim shouldn't queue for a shared connection.
+	if toDo := c.due.State(); toDo.Ready > 0 || toDo.Paging {
 		ctx = connect.Patient(ctx, false)
 	}
 	now := time.Now()
@@ -223,7 +228,8 @@ func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claim
 	return c.claimHandedOver(ctx, store, n, nil)
 }
 
-// claimWoken claims those of the woken items that are due. A wake decides nothing. overflow may be nil.
+// claimWoken claims those of the woken items that are due. A wake is only a hint: the claim's statement decides.
+// overflow may be nil.
 func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []due.Wake, overflow *machine.Overflow) (claimed, error) {
 	claimant := c.claimantWithRuns()
 	claimant.Routing.Overflow = overflow
@@ -240,14 +246,15 @@ func (c *claimer) claimWoken(ctx context.Context, store *machine.Store, wakes []
 	case err == nil:
 		return got, c.putBack(ctx, store, claimant, missing)
 	case c.rowsAreAtFault(ctx, store):
-		c.home.Suspect() // the connection may have been lost
+		// The first claim may also have failed because the connection was lost, so verify the server's identity.
+		c.home.Suspect()
 		c.refused.unclaimed.Add(slices.Collect(maps.Values(missing)), time.Now())
 		return got, nil
 	}
 	return claimed{}, err
 }
 
-// putBack returns the wakes that a claim has missed to package due.
+// putBack returns to package due the wakes whose items a claim didn't get.
 func (c *claimer) putBack(ctx context.Context, store *machine.Store, claimant machine.Claimer, missing map[int64]due.Wake) error {
 	if claimant.Routing.Overflow != nil {
 		return c.due.MissedOrLeft(ctx, store, claimant, missing, c.siftSkipped)
@@ -255,7 +262,7 @@ func (c *claimer) putBack(ctx context.Context, store *machine.Store, claimant ma
 	return c.due.Missed(ctx, missing, c.siftSkipped)
 }
 
-// take calls claim with the ids of wakes, and returns its items and the wakes that it has missed.
+// take calls claim with the ids in wakes. It returns the claimed items, and the wakes whose items it didn't get.
 func (c *claimer) take(wakes []due.Wake, claim func(ids []int64) ([]machine.Item, error)) (claimed, map[int64]due.Wake, error) {
 	got := claimed{lease: c.newLease(), more: true}
 	missing := make(map[int64]due.Wake, len(wakes))
@@ -303,8 +310,11 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 	if rowsAtFault {
 		c.sieving.sweepFailed = time.Now()
 	}
-	if rowsAtFault && ctx.Err() == nil { // the next sweep names its items
-		if !pgerr.Is(err, "23", "P0") { // a constraint or a trigger would refuse a smaller claim too
+	// The next sweep claims its items by id, so that it can leave out the rows at fault.
+	if rowsAtFault && ctx.Err() == nil {
+		// Claim fewer items next time, unless a constraint or a trigger has refused the claim: a smaller one would fail
+		// too.
+		if !pgerr.Is(err, "23", "P0") {
 			c.flow.ClaimFailed()
 		}
 		return got, nil
@@ -312,8 +322,8 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 	return got, err
 }
 
-// claimantWithRuns is claimant for a claim that may take runs. A row that the database refuses would fail the claim of
-// all before it, so there are no runs while there may be one.
+// claimantWithRuns is claimant for a claim that may take runs. If the database refuses one row of a run, the claim of
+// all items before it fails too. So no runs are claimed while the database may refuse a row.
 func (c *claimer) claimantWithRuns() machine.Claimer {
 	claimant := c.claimant()
 	now := time.Now()
@@ -338,8 +348,8 @@ func (c *claimer) afterClaim(ctx context.Context, step claimStep) {
 	}
 }
 
-// endFailures ends the troubles that a successful step disproves. Each failure requests a sweep, so if none is owed, one
-// has worked since. It may have run while the lane waited for room.
+// endFailures clears the troubles that a successful step shows to be over. Each failed claim requests a sweep. So if no
+// sweep is pending, one has succeeded since the failure, perhaps while the lane waited for room.
 func (c *claimer) endFailures(step claimStep) {
 	owed := c.due.State().Sweeping
 	if owed && !step.more { // no statement has run
@@ -348,13 +358,16 @@ func (c *claimer) endFailures(step claimStep) {
 	if !owed || !c.due.WakesWentLast() {
 		c.trouble.works(c.log, c.name, StepSweep)
 	}
-	if !c.sieving.newestIsRefused { // a sweep finds the items of a failed claim too
+	// A sweep also finds the items of a failed claim, so any success ends this trouble, unless the newest item is
+	// refused.
+	if !c.sieving.newestIsRefused {
 		c.trouble.works(c.log, c.name, StepClaim)
 	}
 }
 
-// standAside records that the lane is meant to claim nothing for now. So it isn't stuck, and no item waits because of an
-// earlier failure. If that lasts, the next claim reports it again.
+// standAside records that the lane claims nothing on purpose for now. So it doesn't count as stuck, and earlier
+// failures of claims are cleared, since they aren't why items wait. If their cause persists, the next claim reports it
+// again.
 func (c *claimer) standAside() {
 	c.progress.advance()
 	c.trouble.forget(c.name, StepSweep, StepClaim)
@@ -364,7 +377,7 @@ func (c *claimer) standAside() {
 func (c *claimer) afterFailure(ctx context.Context, failures int, err error) {
 	c.flow.ClaimFailed()
 	c.due.Sweep(due.ClaimFailed)
-	c.home.Suspect() // the server may be another one now
+	c.home.Suspect() // there may have been a failover
 	step := StepSweep
 	if c.due.WakesWentLast() {
 		step = StepClaim
@@ -373,7 +386,8 @@ func (c *claimer) afterFailure(ctx context.Context, failures int, err error) {
 	wait(ctx, machine.Jitter(min(100*time.Millisecond<<min(failures, 6), 5*time.Second)))
 }
 
-// awaitRoom waits until the lane may be able to claim again. While calls fail or hang, it sorts due items first.
+// awaitRoom waits until the lane may be able to claim again. While calls fail or hang, it uses the time to sort due
+// items by key.
 func (c *claimer) awaitRoom(ctx, sending context.Context, store *machine.Store, room schedule.Permit) error {
 	if c.looksAhead(time.Now()) {
 		if more, err := c.lookAhead(sending, store); more || err != nil {
@@ -388,8 +402,8 @@ func (c *claimer) awaitRoom(ctx, sending context.Context, store *machine.Store, 
 	return nil
 }
 
-// awaitWork waits until there may be due items, at the latest until a time that isn't zero. Items that wait for the turn
-// of their key wait for room too.
+// awaitWork waits until there may be due items, or until latest, unless that is zero. While items are queued for
+// round-robin, it also returns when the lane has room for them.
 func (c *claimer) awaitWork(ctx context.Context, latest time.Time) {
 	if !c.due.Sorted() {
 		c.due.Await(ctx, latest, c.desk.Offered)

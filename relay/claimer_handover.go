@@ -10,14 +10,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// A claimer that has room and nothing to claim runs the move of an outbox table itself, and claims the new items before
-// the commit. That saves them a commit and a round trip. Package handover brings the move here.
+// weir run moves the rows of an application's own outbox table into weir.outbox. A claimer that has room and nothing to
+// claim runs that statement, the move, itself, and claims the new items in the same transaction. That saves a commit
+// and a round trip. Package handover passes the statement to the claimer.
 
-// handoverPause is how long a lane takes no move after one whose items it couldn't claim, as when they wait in their lines.
+// handoverPause is how long a lane accepts no move after one whose items it couldn't claim, for example because they
+// must wait for earlier items in an ordered lane.
 const handoverPause = 100 * time.Millisecond
 
-// claimHandedOver runs the move that waits at the lane's desk, if there is one, and claims its items unless they are more
-// than n. overflow may be nil.
+// claimHandedOver runs the move that is on offer to the lane, if there is one, and claims the new items unless there
+// are more than n. overflow may be nil.
 func (c *claimer) claimHandedOver(ctx context.Context, store *machine.Store, n int, overflow *machine.Overflow) (claimed, error) {
 	now := time.Now()
 	if now.Before(c.noHandoverUntil) || c.refused.unclaimed.Wary(now) {
@@ -38,7 +40,8 @@ func (c *claimer) claimHandedOver(ctx context.Context, store *machine.Store, n i
 	c.lost.note(got.items, err)
 	if err != nil {
 		c.pauseHandovers()
-		if pgerr.Refused(err) { // apart, each of the two statements shows whether it is at fault
+		// Let the move and the claim run separately, which shows which of the two the database refuses.
+		if pgerr.Refused(err) {
 			job.End(handover.ErrNotRun)
 			return claimed{more: true}, nil
 		}

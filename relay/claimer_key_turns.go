@@ -10,14 +10,15 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// If more items are due than can be sent at once, or if calls fail, the oldest item isn't the one to send next. The
-// claimer then has due items sorted by their keys without claiming them, and claims for each key in turn.
+// Normally the oldest item is sent first. But if more items are due than can be sent at once, or if calls fail, one
+// busy or failing key would hold up all others. The claimer then has package due sort the due items into a queue for
+// each key, without claiming them, and claims from these queues round-robin.
 
-// sortPage is the number of items in one page of a sweep that only sorts them by their keys. It is small, since items
-// that have just committed wait for the page. While nothing may be claimed, a page has schedule.MaxClaim items.
+// sortPage is the page size of a sweep that only sorts items by key. It is small, since newly committed items wait
+// while a page is read. While nothing may be claimed anyway, a page has schedule.MaxClaim items.
 const sortPage = 100
 
-// keysTakeTurns reports whether the next claim, of up to n items, has to choose them by their keys.
+// keysTakeTurns reports whether the next claim, of up to n items, has to choose them round-robin by key.
 func (c *claimer) keysTakeTurns(n int, now time.Time) bool {
 	if c.due.Sorted() || c.flow.Troubled(now) || now.Before(c.flow.HeldUntil()) || c.mustNameItems(now) {
 		return true
@@ -25,7 +26,7 @@ func (c *claimer) keysTakeTurns(n int, now time.Time) bool {
 	return c.sender.keyed() && (c.sender.keys.busy() || c.due.Crowded(n, now))
 }
 
-// claimInTurn claims up to n items, so that each key has its turn. Items that have to wait aren't claimed.
+// claimInTurn claims up to n items, round-robin by key. Items whose key has no room aren't claimed.
 func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int) (claimed, error) {
 	more, err := c.due.Sort(ctx, store, max(n, sortPage))
 	if err != nil {
@@ -38,7 +39,7 @@ func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int) 
 	return c.claimChosen(ctx, store, wakes)
 }
 
-// roomOfKeys returns how many items of each key one claim may take.
+// roomOfKeys returns a function that says how many items of a key one claim may take.
 func (c *claimer) roomOfKeys() due.Room {
 	usual := c.flow.Usual()
 	allowed := c.flow.Allowance(time.Now())
@@ -50,7 +51,8 @@ func (c *claimer) roomOfKeys() due.Room {
 	}
 }
 
-// chooseInTurn returns up to n of the sorted items.
+// chooseInTurn returns up to n of the items that are sorted by key: round-robin, or the newest if the flow prefers
+// those.
 func (c *claimer) chooseInTurn(n int) []due.Wake {
 	if c.flow.PrefersNewest(time.Now()) {
 		return c.due.Newest(n, c.roomOfKeys())
@@ -58,7 +60,7 @@ func (c *claimer) chooseInTurn(n int) []due.Wake {
 	return c.due.InTurn(n, c.roomOfKeys())
 }
 
-// claimChosen claims items whose turn it is.
+// claimChosen claims the items that chooseInTurn has returned.
 func (c *claimer) claimChosen(ctx context.Context, store *machine.Store, wakes []due.Wake) (claimed, error) {
 	got, err := c.claimWoken(ctx, store, wakes, nil)
 	if err != nil || len(got.items) > 0 {
@@ -86,7 +88,8 @@ func (c *claimer) claimProbe(ctx context.Context, store *machine.Store) (claimed
 	return c.claimWoken(ctx, store, wakes, nil)
 }
 
-// looksAhead reports whether a lane that may claim nothing should sort due items meanwhile, since calls fail or hang.
+// looksAhead reports whether a lane that may claim nothing should sort due items by key meanwhile, because its calls
+// fail or hang.
 func (c *claimer) looksAhead(now time.Time) bool {
 	if c.settler.full() {
 		return false
@@ -94,7 +97,7 @@ func (c *claimer) looksAhead(now time.Time) bool {
 	return c.flow.Troubled(now) || c.sender.keyed() && now.Sub(c.flow.Succeeded()) > schedule.FirstPause
 }
 
-// lookAhead sorts due items while few or none may be claimed, so that the next claim can choose among all of them.
+// lookAhead sorts due items by key while few or none may be claimed, so that the next claim can choose among all keys.
 func (c *claimer) lookAhead(ctx context.Context, store *machine.Store) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()

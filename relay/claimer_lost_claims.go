@@ -10,15 +10,15 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// A relay can hold leases of which it knows nothing. The connection may break between a claim's commit and its reply, and
-// a failover may keep a claim but not its outcome. The relay lives, so no other one takes these items over. It ends
-// their leases itself, before its next claim.
+// A relay can hold leases that it doesn't know about. The connection may break between a claim's commit and its reply,
+// and a failover may preserve a claim but lose its outcome. Since the relay is alive, no other relay takes these items
+// over. So it ends their leases itself, before its next claim.
 
-// lostClaims is what a claimer needs to tell such leases from those whose items it has.
+// lostClaims is what a claimer needs to tell these lost leases from the leases of the items that it is sending.
 type lostClaims struct {
-	possible    bool      // a claim has failed that may have committed
-	history     string    // of the database, at the latest claim
-	latestKnown time.Time // the latest claim whose items have arrived, by the database's clock
+	possible    bool      // a claim has returned an error, but may have committed
+	history     string    // the database's history (timeline) at the latest claim
+	latestKnown time.Time // time of the latest claim that returned items, by the database's clock
 }
 
 // note records the result of a claim's statement.
@@ -33,8 +33,8 @@ func (l *lostClaims) note(items []machine.Item, err error) {
 	}
 }
 
-// enter records the history in which the next claim runs. The outcomes of claims in another one are dropped, so all
-// their leases are lost.
+// enter records the history (timeline) of the database in which the next claim runs. If that has changed, the outcomes
+// of all earlier claims are discarded, so all their leases count as lost.
 func (l *lostClaims) enter(history string) {
 	if l.history != "" && l.history != history {
 		*l = lostClaims{possible: true}
@@ -42,11 +42,12 @@ func (l *lostClaims) enter(history string) {
 	l.history = history
 }
 
-// freeLostClaims ends the leases that this relay may have without knowing their items. It returns an error only if the
+// freeLostClaims ends the leases that this relay may hold without knowing their items. It returns an error only if the
 // database doesn't respond.
 func (c *claimer) freeLostClaims(ctx context.Context, store *machine.Store) error {
 	c.lost.enter(store.Home().History)
-	// The leases of refused outcomes are renewed, and so look like those of a later claim.
+	// Don't end leases while the database refuses outcomes. The settler renews the leases of those items, so they would
+	// look like the leases of a later, lost claim.
 	if unwritten, _ := c.refused.unwritten.Size(); !c.lost.possible || unwritten > 0 {
 		c.lost.possible = false
 		return nil

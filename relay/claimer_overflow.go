@@ -10,18 +10,19 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// While the lane's overflow is open, the claim itself chooses each item's route, so an item still takes one round trip to the
-// database. Only items that can't overflow wait for the turns of their keys. Those turns alternate with the other claims.
+// While the lane's overflow is open (see overflow.go), the claim's statement chooses each item's route: a single call
+// or the provider's stream. So an item still takes only one round trip to the database. Only items that can't use the
+// stream are queued for round-robin among keys. Claims from those queues alternate with the other claims.
 
-// overflowing is what the claimer remembers from one such claim to the next.
+// overflowing is what the claimer remembers between claims that choose routes.
 type overflowing struct {
-	meters        map[string]string // of the latest claim; nil if the overflow was closed
+	meters        map[string]string // those that could overflow at the latest claim; nil if it was closed
 	turnsWentLast bool
-	turnsWantMore bool // their latest claim has used all single calls
+	turnsWantMore bool // the latest round-robin claim used all free single calls
 }
 
-// overflowRoom returns how many items may be claimed for the stream, and whether claims should choose routes at all. A lane
-// that probes sends nothing else.
+// overflowRoom returns how many items may be claimed for the stream, and whether claims should choose routes at all. A
+// lane that is probing sends nothing besides the probe.
 func (c *claimer) overflowRoom(room schedule.Permit, now time.Time) (items int, open bool) {
 	items, open = c.sender.overflow.room()
 	paused, _ := c.flow.Paused(now)
@@ -40,13 +41,14 @@ func (c *claimer) overflowRoom(room schedule.Permit, now time.Time) (items int, 
 	return min(items, c.flow.Fit()), true
 }
 
-// claimOverflowing claims items for up to so many single calls, and up to spare items in all.
+// claimOverflowing claims up to spare items, of which at most calls are for single calls.
 func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, calls, spare int) (claimed, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	state := &c.overflowing
 	meters := c.sender.overflow.stream.Meters()
-	if c.due.Sorted() && (state.meters == nil || c.due.SortedFor(added(meters, state.meters))) { // those may overflow now
+	// If queued items belong to a meter that may now overflow, drop the queues, and let a sweep find the items again.
+	if c.due.Sorted() && (state.meters == nil || c.due.SortedFor(added(meters, state.meters))) {
 		c.due.Discard()
 		c.due.Sweep(due.Overflows)
 	}
@@ -89,7 +91,7 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 	return claimed{more: !turnsFirst}, nil
 }
 
-// added returns the meters of the names that are new.
+// added returns the meters in now whose names were absent from before, or led to another meter there.
 func added(now, before map[string]string) (meters []string) {
 	for name, meter := range now {
 		if before[name] != meter {

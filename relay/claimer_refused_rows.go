@@ -14,15 +14,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file decides when the items of a claim belong in the sieve (see refusedRows), and claims them from there.
+// This file decides when items that couldn't be claimed are set aside in the sieve (see refusedRows), and retries their
+// claims from there.
 
 // claimSieving is what a claimer remembers about rows that the database may refuse.
 type claimSieving struct {
 	skippedSince    map[int64]time.Time // when a claim first skipped an item that was due
-	sweepFailed     time.Time           // when a sweep last failed for its rows
+	sweepFailed     time.Time           // when a sweep last failed because of its rows
 	lastWasPart     bool                // the latest claim was of a part of the sieve
-	newestClaimed   int64               // the highest id so far
-	newestIsRefused bool                // the claim of an item with a higher id is refused
+	newestClaimed   int64               // the highest id claimed so far
+	newestIsRefused bool                // the database refuses to claim an item with a higher id
 }
 
 // claimed records a claim that has returned items.
@@ -31,12 +32,12 @@ func (s *claimSieving) claimed(items []machine.Item) {
 	s.newestIsRefused = false
 }
 
-// mustNameItems reports whether claims have to name their items, so as to leave out those that are refused.
+// mustNameItems reports whether claims have to list their items by id, so that they can leave out the refused rows.
 func (c *claimer) mustNameItems(now time.Time) bool {
 	return c.refused.any() || now.Sub(c.sieving.sweepFailed) < sieve.WaryFor
 }
 
-// rowsAreAtFault reports whether a claim has failed because of its rows: the same statement succeeds without any.
+// rowsAreAtFault reports whether a claim has failed because of its rows, which is so if a claim of no rows succeeds.
 func (c *claimer) rowsAreAtFault(ctx context.Context, store *machine.Store) bool {
 	if ctx.Err() != nil { // perhaps a row hangs, and the statement couldn't be cancelled
 		c.sieving.sweepFailed = time.Now()
@@ -47,10 +48,12 @@ func (c *claimer) rowsAreAtFault(ctx context.Context, store *machine.Store) bool
 	return err == nil
 }
 
-// skippedFor is how long claims may skip an item that is due before it goes into the sieve.
+// skippedFor is how long claims may skip a due item, for example because its row is locked, before it goes into the
+// sieve.
 const skippedFor = time.Second
 
-// siftSkipped moves the items that claims keep skipping from missing to the sieve. found has their status.
+// siftSkipped moves the items that claims keep skipping from missing to the sieve. found has the status of the missing
+// items. It returns found without the moved ones.
 func (c *claimer) siftSkipped(missing map[int64]due.Wake, found []machine.ItemStatus) []machine.ItemStatus {
 	now := time.Now()
 	if c.sieving.skippedSince == nil || len(c.sieving.skippedSince) > 2*due.Bound {
@@ -76,7 +79,8 @@ func (c *claimer) siftSkipped(missing map[int64]due.Wake, found []machine.ItemSt
 	return found
 }
 
-// nextPart returns the part of the sieve to claim now, of at most n items, or nil. Parts and ordinary claims alternate.
+// nextPart returns the group of at most n items from the sieve to claim now, or nil. These claims alternate with
+// ordinary ones.
 func (c *claimer) nextPart(n int) *sieve.Part[due.Wake] {
 	var part *sieve.Part[due.Wake]
 	if !c.sieving.lastWasPart && n > 0 {
@@ -86,7 +90,8 @@ func (c *claimer) nextPart(n int) *sieve.Part[due.Wake] {
 	return part
 }
 
-// claimPart claims a part of the sieve.
+// claimPart retries the claim of a group of items from the sieve, and tells the sieve which of them are still
+// unclaimed.
 func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sieve.Part[due.Wake]) (claimed, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
@@ -104,7 +109,8 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 	}
 	var left []due.Wake
 	err := c.due.ReadDue(ctx, store, missing, func(_ *machine.Item, w due.Wake) { left = append(left, w) })
-	if err != nil { // the sweep after a failed claim finds them
+	// The sweep that follows a failed claim will find these items.
+	if err != nil {
 		left = nil
 	}
 	unclaimed := c.refused.unclaimed
@@ -117,7 +123,8 @@ func (c *claimer) claimPart(ctx context.Context, store *machine.Store, part *sie
 	}
 	failedAgain := len(left) > 0 && part.Tries > 1 && !errors.Is(failure, stuckrows.ErrUnchanged)
 	switch {
-	case failedAgain && left[0].ID > c.sieving.newestClaimed: // nothing shows that the claim of any other item would work
+	// No newer item has been claimed, so the database may be refusing all claims, not only these.
+	case failedAgain && left[0].ID > c.sieving.newestClaimed:
 		c.sieving.newestIsRefused = true
 		c.trouble.failed(c.log, c.name, StepClaim, "items were not claimed", failure)
 	case unclaimed.Story() == nil:

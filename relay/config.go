@@ -27,9 +27,9 @@ type Config struct {
 	// Pool is a pool from NewPool, whose connections have the settings that a relay needs. A relay uses two connections
 	// for each lane, and two more.
 	Pool DB
-	// Replication configures the stream of changes. If it is nil, the relay polls. To read the WAL, the relay needs
-	// wal_level = logical and a role that may replicate. Postgres keeps WAL for the slot while no relay runs, so remove a
-	// slot that you no longer need with replication.Drop.
+	// Replication configures logical replication, by which the relay learns of new items. If it is nil, the relay
+	// polls. To read the WAL, the relay needs wal_level = logical and a role that may replicate. Postgres keeps WAL for
+	// the slot while no relay runs, so remove a slot that you no longer need with replication.Drop.
 	Replication *replication.Config
 	// Policy says how often and for how long an item is tried. Each field that is 0 defaults to that of
 	// machine.DefaultPolicy; a default backoff is adjusted to fit the fields that are set. So
@@ -38,30 +38,32 @@ type Config struct {
 	Policy machine.Policy
 	// Lanes are the exporters, at least one.
 	Lanes []LaneConfig
-	// Home names this deployment, to tell its database from a copy that another deployment uses. "" is any.
+	// Home names this deployment, so that the relay can tell its own database from a copy that another deployment uses.
+	// "" matches any name.
 	Home string
-	// Version is the program's version. Other relays and people see it.
+	// Version is the program's version. It is shown to other relays and to operators.
 	Version string
-	// Owner is the relay's name in lease_owner. It gets a number if a running relay has the same. Defaults to host:pid.
+	// Owner is the relay's name in the column lease_owner. A number is added if a running relay has the same name.
+	// Defaults to host:pid.
 	Owner string
-	// PollInterval is the time between polls without a stream. Defaults to 1 second.
+	// PollInterval is the time between polls while the relay doesn't read the WAL. Defaults to 1 second.
 	PollInterval time.Duration
-	// SweepInterval is the time between sweeps of the whole table, in case a wake is lost all the same. Defaults to 10
-	// minutes.
+	// SweepInterval is the time between scans of the whole table, a safety net for due items that the relay has missed.
+	// Defaults to 10 minutes.
 	SweepInterval time.Duration
 	// Grace limits the wait for calls in flight at shutdown. Defaults to 30 seconds.
 	Grace time.Duration
 	// Registerer takes the metrics, so that your program can serve them. Defaults to a registry of the relay's own.
 	Registerer prometheus.Registerer
-	// Redact, if set, removes secrets from what a provider says of an item, before that is stored.
+	// Redact, if set, removes secrets from a provider's error text before the text is stored with the item.
 	Redact func(string) string
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// OnReady is called once by Run, after every lane has claimed items, found none, or left them to another relay: so
-	// the database has responded.
+	// OnReady is called once by Run, when the database has responded to every lane: each has claimed items, found none,
+	// or left them to another relay.
 	OnReady func()
-	// OnShutdown is called once by Run, after the last outcome is written and the stream has ended. It isn't called if
-	// outcomes were given up: see UnsettledError.
+	// OnShutdown is called once by Run, after the last outcome is written and replication has stopped. It isn't called
+	// if some outcomes couldn't be saved: see UnsettledError.
 	OnShutdown func()
 	// Hooks are called for each item.
 	Hooks Hooks
@@ -69,7 +71,8 @@ type Config struct {
 	heldTies
 }
 
-// heldTies are how weir run ties a relay to its other jobs. Embedded under this name, they aren't exported.
+// heldTies has the settings and callbacks by which weir run connects a relay to its other jobs. Config embeds them
+// under this alias, so that they aren't exported.
 type heldTies = host.Held
 
 func (c *Config) ties() *host.Ties { return host.Of(&c.heldTies) }
@@ -85,15 +88,16 @@ type LaneConfig struct {
 	Order machine.Order
 	// Type is the exporter's type, such as stripe. Other relays compare it with theirs.
 	Type string
-	// Bills says that the receiver bills the lane's items. The relay records that in the database, for good: weir replay
-	// then refuses the lane, its removed items leave their identities, and a pause mutes no alert. A billing provider's
-	// exporter needs no Bills.
+	// Bills says that the receiver bills the lane's items. The relay records that in the database permanently. From
+	// then on, weir replay refuses the lane, the identities of its removed items are kept so that they can't be billed
+	// again, and pausing the lane mutes no alert. You needn't set Bills for a billing provider's exporter.
 	Bills bool
-	// Horizon is how long after its first attempt an item may be sent again, if what the lane sends to remembers
-	// identifiers for another time than Policy.Horizon says. Defaults to that, which is 23 hours unless you set it.
-	// For a receiver that remembers identifiers for over a week, set 7 * 24 * time.Hour.
+	// Horizon is the receiver's deduplication window: how long after its first attempt an item may be sent again.
+	// Defaults to Policy.Horizon, which is 23 hours unless you set it. For a receiver that remembers identifiers for
+	// over a week, set 7 * 24 * time.Hour.
 	Horizon time.Duration
-	// History says which attempts the lane records. Defaults to machine.Setbacks.
+	// History says which attempts the lane records in weir.attempts. Defaults to machine.Setbacks, which leaves out
+	// items that are accepted at their first attempt.
 	History machine.History
 }
 
@@ -106,9 +110,10 @@ type DB interface {
 // Pool is a pool of connections with the settings that a relay needs. Close it after the relay has stopped.
 type Pool = connect.Pool
 
-// NewPool returns a pool for a relay with so many lanes. It has at most size connections, or as many as such a relay
-// needs, if that is more. They lead to the primary, even if url lists several hosts, and after a failover. url may lead
-// to a pooler. By the end of the pool's sessions, other relays notice within seconds that this one has died.
+// NewPool returns a pool for a relay with the given number of lanes. It has at most size connections, or as many as
+// such a relay needs, if that is more. The connections go to the primary, even if url lists several hosts, and also
+// after a failover. url may point to a pooler. When this relay dies, the pool's sessions end, which other relays notice
+// within seconds.
 func NewPool(ctx context.Context, url string, lanes, size int) (*Pool, error) {
 	pool, err := connect.Open(ctx, url, max(size, 2*lanes+2), machine.SessionParameters())
 	if err != nil {
@@ -134,13 +139,14 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// setsAttempts reports whether a policy has a number of attempts that somebody chose, and didn't just keep from
+// setsAttempts reports whether the caller chose the policy's MaxAttempts, rather than keeping the value of
 // machine.DefaultPolicy.
 func setsAttempts(p machine.Policy) bool {
 	return p.MaxAttemptsSet || p.MaxAttempts != 0 && p.MaxAttempts != machine.DefaultPolicy().MaxAttempts
 }
 
-// completePolicy gives each number that is 0 its default. No valid policy has such a number.
+// completePolicy replaces each field that is 0 by its default. That is unambiguous, since 0 isn't valid for any of
+// them.
 func completePolicy(p machine.Policy) machine.Policy {
 	defaults := machine.DefaultPolicy()
 	p.Lease = cmp.Or(p.Lease, defaults.Lease)
@@ -178,7 +184,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// bills reports whether the lane says that it bills, or sends to a billing provider.
+// bills reports whether the lane is configured with Bills, or sends to a billing provider.
 func (c LaneConfig) bills() bool {
 	_, billing := c.Exporter.(exporter.Billing)
 	return c.Bills || billing || providers.Of(c.Type).Bills()
@@ -210,7 +216,7 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	return nil
 }
 
-// beginner is a pool as package sums needs it.
+// beginner adapts a DB to the interface of package sums, which needs Begin.
 type beginner struct{ DB }
 
 func (b beginner) Begin(ctx context.Context) (pgx.Tx, error) { return b.BeginTx(ctx, pgx.TxOptions{}) }

@@ -12,21 +12,24 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/timeout"
 )
 
-// This file follows weir pause, weir resume and weir retry. Package control has the design.
+// This file applies the operator's commands weir pause, weir resume and weir retry, which it reads from
+// weir.lane_controls (the controls). Package control explains the design.
 
 const (
 	// controlsEvery is how often a relay reads the controls while items are due.
 	controlsEvery = time.Second
-	// wakeLife is how long a person's wake counts. A relay that was idle reads it later, and must not end a newer wait.
+	// wakeLife is how long an operator's request to retry at once may cut a lane's wait short. An idle relay can read
+	// the request much later, and must not end a wait that began after it.
 	wakeLife = 15 * time.Second
 )
 
-// operatorPause is a person's pause of a lane, as the relay has last read it. It is safe for concurrent use.
+// operatorPause is a lane's pause by weir pause, as the relay last read it. It is safe for concurrent use.
 type operatorPause struct{ current atomic.Pointer[control.Pause] }
 
 func (p *operatorPause) active() bool { return p.current.Load() != nil }
 
-// controlsJob reads the controls at the start, and then while any lane needs them. An idle relay runs no statement for it.
+// controlsJob returns the job that reads the controls at the start, and then only while a lane needs them. So an idle
+// relay runs no statement for them.
 func (r *Relay) controlsJob() job.Job {
 	var known map[string]control.Lane // nil until the first reading
 	var readAt time.Time
@@ -37,7 +40,8 @@ func (r *Relay) controlsJob() job.Job {
 		}
 		latest, err := control.Read(ctx, r.config.Pool)
 		if err != nil {
-			r.log.Debug("controls not read", "error", err) // claims read the same table, and report the cause
+			// Claims read the same table, so they fail too, and report the cause.
+			r.log.Debug("controls not read", "error", err)
 			return
 		}
 		for _, l := range r.lanes {
@@ -55,8 +59,8 @@ func (r *Relay) controlsJob() job.Job {
 	})}
 }
 
-// needsControls reports whether the lane is paused, or may have due items that it doesn't send. Items that wait for
-// their time need no reading: weir retry makes them due, which wakes them.
+// needsControls reports whether the lane is paused by an operator, or may have due items that it doesn't send. Items
+// that are due later are no reason to read the controls: weir retry makes them due, and that wakes the lane.
 func (l *lane) needsControls(sinceReading time.Duration) bool {
 	now := time.Now()
 	if l.pause.active() || l.due.DueBefore(now.Add(controlsEvery)) {
@@ -65,11 +69,12 @@ func (l *lane) needsControls(sinceReading time.Duration) bool {
 	if why, _ := l.flow.Paused(now); why != "" && l.due.State().Sweeping {
 		return true
 	}
-	check := l.checked() // a sweep of a paused lane may leave nothing in the queue
+	// A paused lane's sweep may leave its queue empty although items are due, so consult the latest health check too.
+	check := l.checked()
 	return check != nil && check.oldest > due.OverdueAfter && sinceReading > due.OverdueAfter
 }
 
-// wake makes the lane try its due items at once, as a person has asked some time ago.
+// wake makes the lane try its due items at once. ago is the time since an operator asked for that.
 func (l *lane) wake(ago time.Duration) {
 	l.due.Sweep(due.RetryOrResume)
 	if ago < wakeLife {
@@ -77,7 +82,7 @@ func (l *lane) wake(ago time.Duration) {
 	}
 }
 
-// notePause records the lane's pause, or nil for none.
+// notePause records an operator's pause of the lane. nil means that there is none.
 func (l *lane) notePause(p *control.Pause) {
 	before := l.pause.current.Swap(p)
 	switch {
@@ -89,15 +94,15 @@ func (l *lane) notePause(p *control.Pause) {
 	default:
 		return
 	}
-	l.peers.Hurry() // its report says whether the lane waits
+	l.peers.Hurry() // so that weir.relays shows whether the lane waits
 }
 
-// awaitResume waits until no person pauses the lane, or ctx ends. The lane isn't stuck meanwhile.
+// awaitResume waits until an operator resumes the lane, or ctx ends. The lane doesn't count as stuck meanwhile.
 func (c *claimer) awaitResume(ctx context.Context) {
 	c.standAside()
 	for c.pause.active() && ctx.Err() == nil {
 		c.progress.advance()
 		wait(ctx, controlsEvery/4)
 	}
-	clear(c.sieving.skippedSince) // the pause has kept claims from these rows, and no lock
+	clear(c.sieving.skippedSince) // claims skipped these rows because of the pause, not because of a lock
 }

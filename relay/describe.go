@@ -4,8 +4,8 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// Describe returns a lane as other relays and people see it: which items its exporter sends, and where to. kind is
-// LaneConfig.Type.
+// Describe returns a lane's description for other relays and operators: which items its exporter sends, and where to.
+// kind is LaneConfig.Type.
 func Describe(kind string, e exporter.Exporter) PeerLane {
 	lane := PeerLane{Type: kind}
 	if scoped, ok := e.(exporter.Scoped); ok {

@@ -18,16 +18,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Drain sends the items of all lanes until none is due, and returns when their outcomes are written. It is Run for a
-// scheduled job: limits, orders and the breaker hold, and other relays may run meanwhile. It doesn't read the log, and
-// doesn't wait for retries that are due later. It skips a lane that a person has paused. Don't call it while Run is
-// running.
+// Drain sends the items of all lanes until none is due, and returns when their outcomes are written. Use it instead of
+// Run in a scheduled job. Limits, ordering and the circuit breaker apply as in Run, and other relays may run meanwhile.
+// Drain doesn't read the WAL, and doesn't wait for retries that are due later. It skips a lane that an operator has
+// paused. Don't call it while Run is running.
 //
 // The functions in first may enqueue items. Drain calls them before it claims, once it knows that it may send from this
 // database, and which other relays there are.
 //
-// After an error, items may still be due: ctx has ended, the database or one of first has failed, or a lane stands
-// still. The other lanes are drained all the same. The error has an *UnsettledError if outcomes were given up.
+// After an error, items may still be due: ctx has ended, the database or a function in first has failed, or a lane is
+// blocked. The other lanes are drained all the same. The error wraps an *UnsettledError if some outcomes couldn't be
+// saved.
 func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error) (PassResult, error) {
 	r.draining.Lock()
 	defer r.draining.Unlock()
@@ -37,7 +38,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 	if err := r.peers.Report(ctx); err != nil {
 		return PassResult{}, fmt.Errorf("relay: %w", err)
 	}
-	// Until all calls have ended, no other relay may take over.
+	// Keep reporting to weir.relays until all calls have ended, even after ctx has, so that no other relay takes over.
 	present, leave := context.WithCancel(context.WithoutCancel(ctx))
 	var beside, lanes crash.Group
 	defer beside.Wait()
@@ -73,7 +74,7 @@ func (r *Relay) Drain(ctx context.Context, first ...func(context.Context) error)
 type drain struct {
 	*lane
 	items    int           // claimed so far
-	deferred time.Duration // the longest delay of the items that this round has sent back to wait their turn
+	deferred time.Duration // the longest delay of the items that this round handed back because of a busy key
 	paused   time.Time     // when it last began to wait for the provider
 	probed   bool          // it has sent a probe since
 	result   PassResult
@@ -84,7 +85,7 @@ type drain struct {
 func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.passing.Lock()
 	defer d.passing.Unlock()
-	d.refused.unclaimed.Drain() // the sweep finds them again
+	d.refused.unclaimed.Drain() // empty the sieve: the sweep finds its items again
 	began := time.Now()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -93,7 +94,8 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 		stop()
 	})
 	result, err := passResult(d.items, tally)
-	if d.err == nil && result.Accepted == 0 && result.Retried > 0 { // too few items to open the breaker
+	// All calls have failed, but they were too few to open the circuit breaker.
+	if d.err == nil && result.Accepted == 0 && result.Retried > 0 {
 		if f := d.status().LastFailure; f != nil && f.At.After(began) {
 			d.err = fmt.Errorf("the provider has taken no item (%s): they wait for the next run", f.Code)
 		}
@@ -101,7 +103,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	d.result, d.err = result, errors.Join(d.err, err)
 }
 
-// rounds sweeps until a whole sweep finds nothing. It returns an error if the lane stands still then.
+// rounds repeats sweeps until one finds nothing. It returns an error if the lane is then blocked or paused.
 func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	d.sender.old.ClearShared(ctx)
 	var old error
@@ -110,7 +112,8 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 		if err := d.round(ctx, sending); err != nil {
 			return err
 		}
-		if why, _ := d.flow.Paused(time.Now()); why != "" { // no item would do as a probe
+		// The lane is paused, and the round found no item to use as a probe.
+		if why, _ := d.flow.Paused(time.Now()); why != "" {
 			break
 		}
 		var cleared int
@@ -139,8 +142,9 @@ func (d *drain) rounds(ctx, sending context.Context) (err error) {
 	return old
 }
 
-// heldTenantsWait returns how long to wait for tenants or customers that the provider has asked to wait, or 0. The rule is
-// that of permitted for a pause of the whole lane.
+// heldTenantsWait returns how long to wait for tenants or customers whose items the provider has asked to delay, or 0.
+// As permitted does for a pause of the whole lane, it waits only up to drainPause, and only if a call has succeeded
+// since the last wait.
 func (d *drain) heldTenantsWait() time.Duration {
 	held := time.Until(d.flow.HeldUntil())
 	if !d.due.Sorted() || held > drainPause || d.flow.Succeeded().Before(d.paused) {
@@ -149,7 +153,8 @@ func (d *drain) heldTenantsWait() time.Duration {
 	return max(held, 0)
 }
 
-// round sends what a sweep finds, and what is next in line after that, until all is settled.
+// round sends the items that one sweep finds, and those that become first in their lines as a result, until all
+// outcomes are saved.
 func (d *drain) round(ctx, sending context.Context) error {
 	d.due.Sweep(due.RelayStarts)
 	for ctx.Err() == nil {
@@ -157,14 +162,15 @@ func (d *drain) round(ctx, sending context.Context) error {
 		if err != nil {
 			return err
 		}
-		// ORDER: an item is among those that settle before it is no longer held, and wakes its successor before it has
-		// settled. So if the lane is idle here, the claim below sees all wakes.
+		// ORDER: an item enters the settler's queue before the flow stops counting it as held, and its successor is
+		// woken before it leaves that queue. So if the lane is idle here, the claim below sees all wakes.
 		held, _ := d.flow.Held()
 		idle := held == 0 && d.settler.outcomes.depth() == 0
 		if _, sifting := d.refused.unwritten.Size(); sifting {
 			idle = false
 		}
-		if now := time.Now(); d.flow.Troubled(now) && d.due.SweepDue(now) { // a probe is chosen among all due items
+		// Finish the sweep first, so that the probe is chosen among all due items.
+		if now := time.Now(); d.flow.Troubled(now) && d.due.SweepDue(now) {
 			if _, err := d.claimer.lookAhead(sending, store); err != nil {
 				return err
 			}
@@ -174,7 +180,8 @@ func (d *drain) round(ctx, sending context.Context) error {
 		}
 		d.flow.Advance(time.Now())
 		var room schedule.Permit
-		if paused, _ := d.flow.Paused(time.Now()); paused == "" || held == 0 { // one probe decides whether to go on
+		// While the lane is paused, send one probe at a time: its outcome decides whether to go on.
+		if paused, _ := d.flow.Paused(time.Now()); paused == "" || held == 0 {
 			room = d.claimer.room(time.Now())
 		}
 		if room.Items == 0 {
@@ -192,7 +199,7 @@ func (d *drain) round(ctx, sending context.Context) error {
 		case err != nil:
 			return err
 		case step.more:
-		case idle: // items that still wait for their turn have isolated keys
+		case idle: // any items that are still queued have isolated keys
 			return nil
 		default:
 			d.claimer.awaitWork(ctx, time.Now().Add(settlePause))
@@ -201,7 +208,7 @@ func (d *drain) round(ctx, sending context.Context) error {
 	return fmt.Errorf("stopped, and items may still be due: %w", ctx.Err())
 }
 
-// heldError returns the error of a lane that stands aside for this reason.
+// heldError returns Drain's error for a lane in which this relay may not send, for the reason why.
 func (d *drain) heldError(ctx context.Context, why string) error {
 	if !keyaccount.IsUnread(why) {
 		return errors.New(why)
@@ -219,8 +226,9 @@ func (d *drain) heldError(ctx context.Context, why string) error {
 // drainPause is the longest pause of a lane that Drain waits for.
 const drainPause = 2 * time.Minute
 
-// permitted returns the store with which to claim, or why the lane can't go on. It waits for the end of a pause, unless
-// the provider has taken nothing since the last one.
+// permitted returns the store with which to claim, or why the lane can't go on. If the circuit breaker has paused the
+// lane, permitted waits for the next probe, unless that takes longer than drainPause, or the provider has accepted
+// nothing since the previous pause.
 func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
 	now := time.Now()
 	held, _ := d.flow.Held()

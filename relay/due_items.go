@@ -23,14 +23,15 @@ func newDueLanes(r *Relay) *due.Lanes {
 	}
 	if stream := r.config.Replication; stream != nil {
 		c.Slot = stream.Slot
-		if stream.OnInsert != nil { // the inserts into the application's tables are late too
+		// A late stream also delays the news of inserts into the application's tables.
+		if stream.OnInsert != nil {
 			c.OnLateStream = func() { stream.OnInsert(0) }
 		}
 	}
 	return due.New(c)
 }
 
-// addTo returns what finds the lane's due items.
+// addTo registers the lane with package due, and returns the due.Lane that finds its items.
 func (l *lane) addTo(all *due.Lanes) *due.Lane {
 	return all.Add(due.LaneConfig{
 		Name:     l.name,
@@ -42,7 +43,9 @@ func (l *lane) addTo(all *due.Lanes) *due.Lane {
 		CanSend:  l.canSend,
 		Keyed:    l.sender.keyed(),
 		KeyOf:    l.sender.keyOf,
-		Messages: l.sender.keyed() && !l.sender.bills(), // customers keep their turns, and batches their order
+		// Only for single messages. A billing lane keeps round-robin by customer, and a lane with batches keeps their
+		// order.
+		Messages: l.sender.keyed() && !l.sender.bills(),
 		Events: due.Events{
 			Inserted: func() { l.observers.emit(itemInserted{}) },
 			Woken:    func(source string) { l.observers.emit(itemWoken(source)) },
@@ -53,7 +56,7 @@ func (l *lane) addTo(all *due.Lanes) *due.Lane {
 	})
 }
 
-// canSend reports whether the destination takes the lane's items.
+// canSend reports whether the lane's circuit breaker is closed.
 func (l *lane) canSend() bool {
 	why, _ := l.flow.Paused(time.Now())
 	return why == ""
@@ -62,7 +65,7 @@ func (l *lane) canSend() bool {
 // Enqueued tells a lane of items that this process has just committed, so that it needn't wait for the stream or a
 // poll. It only saves time: the lane finds them anyway. It returns at once, and is safe for concurrent use.
 func (r *Relay) Enqueued(lane string, ids []int64) {
-	if l := r.laneNamed(lane); l != nil { // or it is another relay's lane
+	if l := r.laneNamed(lane); l != nil { // nil if only other relays have this lane
 		l.due.Found(ids)
 	}
 }

@@ -8,17 +8,18 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// event is a step of a lane. Its slices and maps belong to the lane: an observer neither changes nor keeps them.
+// event tells the observers of one step of a lane's work. Its slices and maps belong to the lane: an observer must
+// neither change nor keep them.
 //
-// ORDER for one claim of an item: claimEnded, callEnded, callJudged, itemsSettled, settleEnded. An item that
-// isn't sent has no call, and an outcome that isn't written no itemsSettled.
+// ORDER for one claim of an item: claimEnded, callEnded, callJudged, itemsSettled, settleEnded. An item that isn't sent
+// has no callEnded or callJudged, and an outcome that isn't written has no itemsSettled.
 type event interface{ isEvent() }
 
 type (
-	// claimEnded has the items of a claim that has committed, and none if it has failed.
+	// claimEnded has the items of a claim that has committed. If the claim has failed, it has no items.
 	claimEnded struct {
 		items        []machine.Item
-		woken, swept int                        // how many of them wakes and sweeps have found; Pass uses neither
+		woken, swept int                        // how many were found by wakes and by sweeps; 0 in Pass
 		spent        func(*machine.Item) string // why an item must not be sent, or ""
 		during       Interval
 	}
@@ -27,11 +28,11 @@ type (
 		items    []machine.Item
 		outcomes []exporter.Outcome
 		during   Interval
-		claimed  time.Time // by this host's clock
+		claimed  time.Time // when the claim began, by this host's clock
 		at       time.Time // when the outcomes were final
 		probe    bool
 	}
-	// callJudged says what a call has changed in the lane's flow. The calls of Pass aren't judged.
+	// callJudged says what the lane's flow control has concluded from a call, such as a pause. Pass doesn't emit it.
 	callJudged struct {
 		callEnded
 		schedule.News
@@ -48,16 +49,16 @@ type (
 		began          time.Time
 	}
 
-	outcomesLate int           // so many were given up, since their items were claimed again or settled
-	outcomesLost int           // so many were given up, since the database is another copy
-	itemInserted struct{}      // the stream has announced a new item
-	itemWoken    string        // the stream has announced a due item, by "insert" or "update"
-	wakesMissed  int           // so many woken items couldn't be claimed yet
+	outcomesLate int           // number of outcomes discarded because their items were claimed again or settled
+	outcomesLost int           // number of outcomes discarded because the database is another copy now
+	itemInserted struct{}      // the WAL has announced a new item
+	itemWoken    string        // the WAL has announced a due item; the value is "insert" or "update"
+	wakesMissed  int           // number of woken items that couldn't be claimed yet
 	sweepEnded   struct{}      // a sweep has read its last page
-	rateWaited   time.Duration // the lane has waited so long for its own rate limit
-	laneResumed  string        // a check of the provider has ended the pause that had this reason
-	lanePaused   string        // the provider has failed a check, with this error
-	laneChecked  time.Time     // the relay has made its periodic check
+	rateWaited   time.Duration // how long the lane has waited for its own rate limit
+	laneResumed  string        // the provider has passed a check; the value is the reason of the ended pause
+	lanePaused   string        // the provider has failed a check; the value is the error
+	laneChecked  time.Time     // the relay has made its periodic health check
 )
 
 func (claimEnded) isEvent()   {}

@@ -12,7 +12,7 @@ import (
 // relay stops trying, but deletes nothing: the item waits for a person, and [Relay.Parked] lists it.
 var ErrDrop = errors.New("the item can never be sent")
 
-// These are the codes of an ExporterFunc's outcomes, besides codeTimeout.
+// These are the codes of an ExporterFunc's outcomes. It also uses codeTimeout.
 const (
 	codeFailed    = "failed"
 	codeDropped   = "dropped"
@@ -52,13 +52,14 @@ func ExporterFunc(send func(ctx context.Context, item *machine.Item) error) expo
 func classifyError(ctx context.Context, err error) exporter.Outcome {
 	switch {
 	case errors.Is(err, ErrDrop):
-		// The function may have judged the payload alone. As a sign of health, that would end the pause of an outage.
+		// The function may have rejected the payload without calling the destination. Reporting Healthy would then
+		// wrongly end the pause of an outage.
 		return exporter.Outcome{Kind: exporter.Rejected, Health: exporter.NotCalled, Code: codeDropped}
 	case errors.Is(ctx.Err(), context.Canceled): // the relay is stopping
 		return exporter.Outcome{Kind: exporter.Retry, Health: exporter.NotCalled, Code: codeCancelled}
 	case ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
 		return exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unreachable, Code: codeTimeout}
 	}
-	// Whether the item or the destination is at fault, the lane learns from the calls for other items.
+	// The lane learns from the calls for other items whether this item or the destination is at fault.
 	return exporter.Outcome{Kind: exporter.Retry, Health: exporter.Unreachable, Code: codeFailed}
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// hangsAfter is how long a claim or settle may take before the lane assumes that one of its rows hangs.
+// hangsAfter is how long a statement that claims or settles may take before the lane assumes that it hangs on a row.
 const hangsAfter = 3 * time.Second
 
-// hangGuard ends a lane's claims and settles if they hang, so that their rows can go into a sieve.
+// hangGuard cancels a lane's claims and settles if they hang, so that their rows can be set aside: see refusedRows.
 type hangGuard struct {
-	mark string // stands in each statement, by which the guard finds it on the server
+	mark string // is included in each statement's text, so that the guard can find the statement on the server
 	log  *slog.Logger
 }
 
-// run runs a claim or a settle, and ends it if it hangs. Only if the caller is wary of the rows does it take a transaction
-// with short time-outs, since that costs round trips.
+// run runs a claim or a settle, and cancels it if it hangs. If wary is set, because rows were refused lately, it uses a
+// transaction with short timeouts instead. That isn't the default, since it costs extra round trips.
 func (g hangGuard) run(ctx context.Context, store *machine.Store, wary bool, do func(context.Context, *machine.Store) error) error {
 	if wary {
 		return store.Try(ctx, sieve.WaryTimeout, sieve.LockTimeout, func(s *machine.Store) error { return do(ctx, s) })

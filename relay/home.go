@@ -14,7 +14,7 @@ import (
 type HomeStatus struct {
 	// Kind is the result of the last check; "" before the first.
 	Kind HomeKind `json:"kind"`
-	// Away reports that the relay sends nothing until a person has adopted the database.
+	// Away reports that the database is a copy, from which the relay sends nothing until an operator has adopted it.
 	Away    bool   `json:"away"`
 	History string `json:"history"`
 }
@@ -32,14 +32,15 @@ func newHomeWatch(c Config, store *machine.Store) *homewatch.Watch {
 	return homewatch.New(looker, store, c.Logger)
 }
 
-// homeJob checks the database's history, and reports its failures as troubles.
+// homeJob returns the job that checks which copy of the database the relay is connected to. It reports failures as
+// troubles.
 func (r *Relay) homeJob() job.Job {
 	return r.home.Job(r.worked(), func(err error) {
 		switch {
 		case err == nil:
 			r.trouble.works(r.log, "", StepHome)
 			r.trouble.works(r.log, "", StepAttend)
-		case r.home.Current() != nil: // the relay continues
+		case r.home.Current() != nil: // the copy is known, so the relay keeps sending
 			r.trouble.failed(r.log, "", StepAttend, "weir.home not updated; a restore now would leave more items uncertain", err)
 		default:
 			r.trouble.failed(r.log, "", StepHome, "nothing is sent until the database's history is known", err)

@@ -9,11 +9,11 @@ import (
 )
 
 // Hooks tell a program about each item, for its own logs, metrics and traces. Each may be nil. If all are, the relay
-// keeps no record of attempts.
+// doesn't track attempts for them.
 //
-// After OnClaimed comes either OnSettled or OnUnsettled, once, unless the process dies or the exporter never returns. So
-// don't use them for what must happen: that is an exporter's work. The relay calls them from several goroutines, and
-// the lane waits until they return.
+// After OnClaimed comes either OnSettled or OnUnsettled, once, unless the process dies or the exporter never returns.
+// So don't use hooks for work that must happen: do that in an exporter. The relay calls hooks from several goroutines,
+// and the lane waits until they return.
 type Hooks struct {
 	// OnClaimed is called after an item's claim has committed, and before the item is sent. Don't change the payload.
 	OnClaimed func(machine.Item)
@@ -30,8 +30,8 @@ type Attempt struct {
 	Item machine.Item
 	// Outcome is the exporter's, or the relay's own if it didn't send the item.
 	Outcome exporter.Outcome
-	// State is the state that the outcome has led to: a retry that may not be made leads to uncertain. It is "" in
-	// OnUnsettled.
+	// State is the item's state after the outcome was saved. For example, a retry leads to uncertain if no further
+	// attempt is allowed. State is "" in OnUnsettled.
 	State machine.State
 	// Claim, Call and Settle are the times of the three steps, which the items of a batch share. Call is zero if the
 	// exporter wasn't called.
@@ -41,13 +41,14 @@ type Attempt struct {
 // hookCaller follows a lane's items from the claim to the settle, and calls the hooks.
 type hookCaller struct {
 	hooks   Hooks
-	written map[int64]machine.State // by the current settle; only for settle
+	written map[int64]machine.State // states saved by the current settle; used only by the settler's goroutine
 
 	mu   sync.Mutex
 	open map[claimKey]steps
 }
 
-// claimKey identifies a claim. Another history of the database may give out the same token again.
+// claimKey identifies a claim. It includes the database's history, since a token may be issued again after a failover
+// or a restore.
 type claimKey struct {
 	machine.Ref
 	history string
@@ -97,7 +98,8 @@ func (o *hookCaller) on(e event) {
 
 // ended calls OnSettled or OnUnsettled for each attempt.
 func (o *hookCaller) ended(attempts []Attempt) {
-	// A batch may have several claims of one item. Only the latest can have passed the fence.
+	// A batch may have several claims of one item. Only the latest has the current fencing token, so only its outcome
+	// can have been saved.
 	latest := make(map[int64]*Attempt, len(attempts))
 	for i := range attempts {
 		a := &attempts[i]

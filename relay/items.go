@@ -8,9 +8,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Parked returns up to limit items that wait for a person, oldest first: those of any lane that are uncertain, rejected
-// or quarantined, and that nobody has abandoned. Record.Reason says why, with the text of an ExporterFunc's error.
-// Giving up on an item deletes nothing, but no relay sends these items by itself, so alert if there are any.
+// Parked returns up to limit items of the dead-letter queue, oldest first: the items of any lane that are uncertain,
+// rejected or quarantined, and that nobody has abandoned. Record.Reason says why, and includes the text of an
+// ExporterFunc's error. These items aren't deleted, but no relay sends them until an operator acts, so alert if there
+// are any.
 func (r *Relay) Parked(ctx context.Context, limit int) ([]*machine.Record, error) {
 	if limit <= 0 {
 		return nil, fmt.Errorf("relay: parked items: the limit is %d: it must be above zero", limit)

@@ -9,11 +9,12 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
-// For providers that take one call at a time for each key, such as a customer, claimed items wait here for their turn.
+// Some providers allow only one call at a time for each key, such as a customer. This file queues claimed items in
+// memory while another item with the same key is in flight.
 
-// These constants limit how many claimed items wait in memory for another item with their key: as many as the key's
-// calls can send within queueSpan, and at most queuedMost for all keys. Further items go back to the table, so that
-// busy keys leave room for the others.
+// These constants limit the queues. A key's queue holds as many items as its calls can send within queueSpan, between
+// queueLeast and queueMost. Once all queues together hold queuedMost, none grows beyond queueLeast. Further items are
+// handed back to the table, so that busy keys leave room for the others.
 const (
 	queueSpan  = 250 * time.Millisecond
 	queueLeast = 4
@@ -25,26 +26,27 @@ const (
 type keyQueues struct {
 	mu    sync.Mutex
 	keys  map[string]*keyQueue
-	items int // in all of them
+	items int // in all queues together
 }
 
-// keyQueue holds the items that wait for the one of their key that is in flight.
+// keyQueue holds the items of one key that wait while a call for that key is in flight.
 type keyQueue struct {
 	waiting []claimedItem
-	free    time.Time     // when the next item that goes back has its turn, by the key's own pace
+	free    time.Time     // estimated time at which the next item that is handed back can be sent
 	took    time.Duration // how long the key's last call took
 }
 
-// room returns how many more items may wait.
+// room returns the queue's capacity, including the items that are in it.
 func (q *keyQueue) room() int {
-	if q.took == 0 { // no call has shown it yet
+	if q.took == 0 { // the duration of a call isn't known yet
 		return queueLeast
 	}
 	return min(max(int(queueSpan/q.took), queueLeast), queueMost)
 }
 
-// wait returns how long an item has to wait that goes back to the table: until those that wait here, and those that
-// went back before it, have been sent. A slow call counts as queueSpan, since the next ones may be quick again.
+// wait returns the delay for an item that is handed back because the queue is full: the estimated time to send the
+// queued items, and those that were handed back earlier. A slow call counts as only queueSpan, since the next calls may
+// be quick again.
 func (q *keyQueue) wait(now time.Time) time.Duration {
 	pace := min(q.took, queueSpan)
 	behind := now.Add(time.Duration(len(q.waiting)+1) * pace)
@@ -55,8 +57,9 @@ func (q *keyQueue) wait(now time.Time) time.Duration {
 	return q.free.Sub(now)
 }
 
-// join makes h wait for the item with its key that is in flight. If there is none, h is sent at once. If there is no
-// room, h goes back to the table for a while. usual is how long a call takes.
+// join queues h behind the call that is in flight for its key. If there is no such call, first is true, and the caller
+// sends h at once. If the queue is full, the caller hands h back with the delay back. usual is how long a call usually
+// takes.
 func (k *keyQueues) join(key string, h claimedItem, usual time.Duration) (first bool, back time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -76,8 +79,8 @@ func (k *keyQueues) join(key string, h claimedItem, usual time.Duration) (first 
 	return false, max(q.wait(time.Now()), time.Nanosecond)
 }
 
-// next removes and returns the next item of a key, after a call that took so long. If no item waits, the key has none
-// in flight any more.
+// next removes and returns the next item of a key whose call has ended. took is that call's duration. If the queue is
+// empty, the key no longer counts as in flight.
 func (k *keyQueues) next(key string, took time.Duration) (next claimedItem, more bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -104,7 +107,7 @@ func (k *keyQueues) drain() (waiting []claimedItem) {
 	return waiting
 }
 
-// busy reports whether items wait for others with their keys: new items may have the same keys.
+// busy reports whether at least queueLeast items are queued, which suggests that new items have busy keys too.
 func (k *keyQueues) busy() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -118,14 +121,14 @@ func (k *keyQueues) anyWaits() bool {
 	return k.items > 0
 }
 
-// waits is anyWaits for one key, which is in flight.
+// waits reports whether any item is queued for key. A call for key must be in flight.
 func (k *keyQueues) waits(key string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return len(k.keys[key].waiting) > 0
 }
 
-// inFlight returns the keys that have a call, as machine.Overflow.Busy.
+// inFlight returns the keys that have a call in flight, in the format of machine.Overflow.Busy.
 func (k *keyQueues) inFlight() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -22,24 +22,25 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// lane delivers one exporter's items. It joins three parts, and starts and stops them:
+// lane delivers one exporter's items. It connects three parts, and starts and stops them:
 //
 //	due ──Next──▶ claimer ──send──▶ sender ──add──▶ settler
 //	              one goroutine     a goroutine     one goroutine
 //	                                for each call
 //
-// ORDER: free slots and rate-limit tokens, the claim, the call, the settle. Wakes that arrive during a claim form the
-// next claim, and outcomes that arrive during a settle the next settle. So batches grow with the load, and nothing
-// waits for a batch to fill. Only for a quick receiver may the claim come before the slots: see sender_ahead.go.
+// ORDER: the lane waits for free slots and rate-limit tokens, then claims, then calls, then settles. Wakes that arrive
+// during a claim form the next claim, and outcomes that arrive during a settle form the next settle. So batches grow
+// with the load, and nothing waits for a batch to fill. Only for a fast receiver may items be claimed before their
+// slots are free: see sender_ahead.go.
 type lane struct {
 	*laneShared
 	claimer *claimer
 	sender  *sender
 	settler *settler
 
-	lastCheck atomic.Pointer[laneCheck] // set by the relay's checks; nil if the last one failed
+	lastCheck atomic.Pointer[laneCheck] // set by the periodic health check; nil if the last one failed
 	passing   sync.Mutex                // held by Pass and Drain
-	bills     atomic.Bool               // by its settings, or once the controls say so
+	bills     atomic.Bool               // the items are billed, according to the settings or weir.lane_controls
 }
 
 // laneShared is what all parts of a lane use. No field changes after newLane, and each is safe for concurrent use.
@@ -49,9 +50,9 @@ type laneShared struct {
 	order   machine.Order
 	limits  exporter.Limits // with Batch 1 if items have keys
 	routing machine.Routing // without its Overflow
-	store   *machine.Store  // reads, and has the lane's policy; claims and settles use the store of home
+	store   *machine.Store  // for reads and the lane's policy; claims and settles use home's store
 	log     *slog.Logger
-	packs   bool // it sends to a billing provider, so its old items are packed
+	packs   bool // the lane sends to a billing provider, so its finished items go to weir.packs
 
 	due       *due.Lane      // which items to claim
 	flow      *schedule.Flow // how many items may be claimed and sent, and whether the lane is paused
@@ -61,7 +62,7 @@ type laneShared struct {
 	observers *observers // make metrics, hooks, the log and the status from the lane's events
 
 	pause operatorPause // by weir pause
-	turn  *standby.Turn // whether another relay sends instead; nil if any number may
+	turn  *standby.Turn // elects the one relay that sends this lane; nil if several may send at once
 }
 
 // relayShared is what a lane gets from its relay.
@@ -72,7 +73,9 @@ type relayShared struct {
 	trouble  *troubles          // the steps that fail
 	dueLanes *due.Lanes         // finds the due items of all lanes
 
-	attemptsSet bool // the user has chosen Policy.MaxAttempts, so it also ends the retries of a lone item
+	// attemptsSet says that the user has chosen Policy.MaxAttempts. The limit then also applies to an item that fails
+	// while no other item shows whether the provider is down.
+	attemptsSet bool
 }
 
 func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observers) (*lane, error) {
@@ -104,7 +107,8 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 		shared.routing.Usual, stream = routed.Routes()
 	}
 	var mayOverflow func(*machine.Item) bool
-	if stream != nil && !shared.ordered() { // batches overtake each other
+	// An ordered lane can't overflow, since batches may overtake each other.
+	if stream != nil && !shared.ordered() {
 		shared.routing.MayOverflow = true
 		mayOverflow = stream.MayTake
 	}
@@ -141,18 +145,18 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	return l, nil
 }
 
-// run delivers until ctx ends. Then it hands back unsent items, waits for calls in flight, at most for grace, and writes
-// their outcomes.
+// run delivers until ctx ends. Then it hands back unsent items, waits up to grace for calls in flight, and writes their
+// outcomes.
 func (l *lane) run(ctx context.Context, grace time.Duration) settleTally {
 	return l.work(ctx, grace, false, l.claimer.run)
 }
 
-// work is run with any loop of claims. ctx must have ended when that loop returns. awaited says that the loop waits for
-// its settles.
+// work is like run, but the caller provides the loop that claims. ctx must have ended when that loop returns. awaited
+// says that the loop waits for outcomes to be saved, so the settler shouldn't delay them.
 func (l *lane) work(ctx context.Context, grace time.Duration, awaited bool, claims func(ctx, sending context.Context)) settleTally {
 	l.progress.begin()
-	// Claims and calls may outlive ctx by grace, and settles by twice that. A claim that is cancelled could have leased
-	// items that no relay knows about.
+	// Claims and calls may outlive ctx by grace, and settles by twice that. Claims aren't cancelled at once, because a
+	// cancelled claim could have leased items that no relay knows about.
 	sending, stopSending := context.WithCancelCause(context.WithoutCancel(ctx))
 	settling, stopSettling := context.WithCancel(connect.Patient(context.WithoutCancel(ctx), false))
 	noMoreOutcomes := make(chan struct{})
@@ -179,10 +183,10 @@ func (l *lane) work(ctx context.Context, grace time.Duration, awaited bool, clai
 	return tally
 }
 
-// ordered reports whether items may wait for others.
+// ordered reports whether the lane has an ordering policy, under which an item may wait for earlier ones.
 func (l *laneShared) ordered() bool { return l.order != "" && l.order != machine.BestEffort }
 
-// withHorizon returns a store of home with the lane's horizon, or nil for nil.
+// withHorizon returns store with the lane's horizon, or nil if store is nil.
 func (l *laneShared) withHorizon(store *machine.Store) *machine.Store {
 	if store == nil {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-relay/weir/internal/base/metric"
 )
 
-// metrics has the counters and histograms of the relay's own steps; collector.go has the gauges. No label contains
-// anything of a tenant, since the number of tenants is unlimited.
+// metrics has the counters and histograms of the relay's own steps; collector.go has the gauges. No label identifies a
+// tenant, since the number of tenants is unlimited. The comment on each field lists its labels.
 type metrics struct {
 	wakes        *prometheus.CounterVec   // source
 	claims       *prometheus.CounterVec   // exporter, source
@@ -153,7 +153,7 @@ func (l *laneMetrics) claimed(source prometheus.Counter, n int) {
 	}
 }
 
-// codeLabels has the codes of outcomes that may be labels.
+// codeLabels lists the outcome codes that may be used as label values.
 type codeLabels []string
 
 // ownCodes are the codes of outcomes that the relay makes itself.

@@ -14,10 +14,12 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// setbackEvery is the least time between two log messages about one kind of setback.
+// setbackEvery is the least time between two log messages about items that were parked for the same reason, or about
+// items that keep failing.
 const setbackEvery = time.Minute
 
-// notices logs what happens to a lane's items, without a message for each.
+// notices logs what happens to a lane's items. It limits the rate of its messages, instead of logging one for each
+// item.
 type notices struct {
 	log    *slog.Logger
 	labels codeLabels
@@ -26,8 +28,8 @@ type notices struct {
 	setbacks  map[setback]*setbacks
 	pauses    map[string]time.Time // when a pause was last logged, by reason
 	paused    bool                 // the current pause was logged
-	elsewhere int64                // items that the provider had before any relay of this database sent them
-	doubled   time.Time            // when that was last logged
+	elsewhere int64                // count of items that the provider had before this database sent them
+	doubled   time.Time            // when such an item was last logged
 
 	elsewhereItem int64  // the latest of those items
 	elsewhereKind string // its subject_kind
@@ -52,7 +54,7 @@ func (n *notices) on(e event) {
 	case lanePaused:
 		n.failedCheck(string(e))
 	case itemsSettled:
-		if e.state != machine.Accepted && e.state != machine.Pending { // they wait for a person
+		if e.state != machine.Accepted && e.state != machine.Pending { // the items are parked
 			for _, id := range e.ids {
 				n.setback(setback{e.state, n.labels.of(e.codes[id])}, id, time.Now())
 			}
@@ -70,21 +72,21 @@ func (n *notices) on(e event) {
 	}
 }
 
-// setback is a kind of outcome after which an item waits for a person.
+// setback is a reason for which items are parked: the relay stops trying them, and they wait for an operator.
 type setback struct {
 	state machine.State
-	code  string // as in the metrics, whose codes are limited
+	code  string // the metrics' label for the code, so that the number of reasons is bounded
 }
 
-// setbacks counts the items with one kind of setback since the last message about it.
+// setbacks counts the items that were parked for one reason since the last log message about that reason.
 type setbacks struct {
 	told  time.Time
 	items int
 	last  int64
 }
 
-// setback records an item that waits for a person. The first of a kind is logged at once. Those that follow within a
-// minute are only counted.
+// setback records a parked item. The first item for each reason is logged at once. Those that follow within
+// setbackEvery are only counted, for the next message.
 func (n *notices) setback(kind setback, item int64, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -101,7 +103,7 @@ func (n *notices) setback(kind setback, item int64, now time.Time) {
 	n.tell(kind, s, now)
 }
 
-// flush logs the setbacks whose minute is over.
+// flush logs the counts of parked items for each reason whose last message is at least setbackEvery old.
 func (n *notices) flush(now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -110,7 +112,7 @@ func (n *notices) flush(now time.Time) {
 	}
 }
 
-// tell logs a setback if it is time to. mu must be held.
+// tell logs the items that were parked for one reason, unless the last such message is too recent. mu must be held.
 func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 	if s.items == 0 || now.Sub(s.told) < setbackEvery {
 		return
@@ -120,8 +122,8 @@ func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
 	s.told, s.items = now, 0
 }
 
-// failure logs why calls fail while the lane isn't paused: each cause once in sayAgain, and items that keep failing once in
-// setbackEvery.
+// failure logs why calls fail while the lane isn't paused. It logs each cause at most once every sayAgain, and items
+// that keep failing at most once every setbackEvery.
 func (n *notices) failure(e callJudged) {
 	cause := e.Cause
 	failures := []exporter.Health{exporter.Unreachable, exporter.Unauthorized, exporter.Blocked, exporter.Busy}
@@ -133,7 +135,7 @@ func (n *notices) failure(e callJudged) {
 	n.failureCode = cause.Code
 	code := n.labels.of(cause.Code)
 	switch {
-	case e.Paused != "" || e.Isolated: // that has a message of its own
+	case e.Paused != "" || e.Isolated: // these have their own messages
 	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
 		n.stuck = e.at
 		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
@@ -147,15 +149,16 @@ func (n *notices) failure(e callJudged) {
 	}
 }
 
-// failedCheck logs a pause that a check of the provider has begun.
+// failedCheck logs a pause that began because the provider failed a check.
 func (n *notices) failedCheck(detail string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.logPause(schedule.Unreachable, n.failureCode, detail, time.Now())
 }
 
-// pause logs the lane's pauses. If the provider refuses some items and takes others, pauses come and go every second.
-// So short ones are logged at most once in sayAgain, and only those that outlast a probe always.
+// pause logs when the lane's pauses begin and end. If the provider refuses some items and accepts others, pauses come
+// and go every second. So short pauses are logged at most once every sayAgain. A pause that continues after a probe is
+// always logged.
 func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -184,9 +187,9 @@ func (n *notices) logPause(reason, code, detail string, now time.Time) {
 		"problem", delivery.CantSend.Code)
 }
 
-// duplicates logs items that the provider had before any relay of this database can have sent them. An identifier
-// depends only on its item, so the relays of a clone send the same identifiers. Neither the clone nor its original can
-// see that both are alive; only the provider sees both.
+// duplicates logs items that the provider calls duplicates at their first attempt, so that another database must have
+// sent them. An identifier depends only on its item, so the relays of a cloned database send the same identifiers as
+// the original's. Neither database can see that the other is running; only the provider sees both.
 func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -211,12 +214,17 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 // windowStart finds the beginning of a window in the subject_ref of its items.
 var windowStart = regexp.MustCompile(`/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/`)
 
-// lostEchoes is how long after lost commits any identity may come again, as in the part "exposed" of machine/sql/history.sql.
+// lostEchoes is how long after a loss of commits, as in a failover, any new item may be a repeat of a lost one. The
+// part "exposed" of machine/sql/history.sql uses the same time.
 const lostEchoes = 15 * time.Minute
 
-// repeatsLostHistory reports whether lost commits explain that the provider had an item, which is then in doubt. Right after
-// them, producers enqueue lost rows again. A window that had begun by then gives the identifiers of its lost items to new
-// usage. A copy that is alive also repeats later items and windows.
+// repeatsLostHistory reports whether commits that this database has lost, as in a failover, explain why the provider
+// already had an item. The item is then in doubt, and is no sign of a running clone. There are two such cases:
+//
+//   - Right after the loss, producers enqueue the lost rows again.
+//   - A usage window that had begun before the loss reuses the identifiers of its lost items for new usage.
+//
+// A running clone is still detected, since it also duplicates later items and windows.
 func repeatsLostHistory(it *machine.Item) bool {
 	if it.LostUntil.IsZero() {
 		return false
@@ -235,7 +243,8 @@ func repeatsLostHistory(it *machine.Item) bool {
 // windowKind is the subject_kind of the items that weir makes from raw usage.
 const windowKind = "window"
 
-// sentElsewhereHint names the cause if weir has made the item's identity. The provider doesn't say who has sent it.
+// sentElsewhereHint returns the advice for an item that another database has sent. The provider doesn't say who sent
+// it, so the hint can name the cause only for items that weir itself has made from raw usage.
 func sentElsewhereHint(kind string) string {
 	if kind == windowKind {
 		return "the other database counts the same tenant, as a copy does: let only one of them bill it"
@@ -243,14 +252,14 @@ func sentElsewhereHint(kind string) string {
 	return "only the first is billed: look for this item's subject_ref in your other databases, and see weir status"
 }
 
-// sentElsewhere returns how many such items there were since the relay was started.
+// sentElsewhere returns how many items another database had sent first, since the relay was started.
 func (n *notices) sentElsewhere() int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.elsewhere
 }
 
-// latestSentElsewhere returns the id and the subject_kind of the latest such item.
+// latestSentElsewhere returns the id and the subject_kind of the latest item that another database had sent first.
 func (n *notices) latestSentElsewhere() (int64, string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

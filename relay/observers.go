@@ -16,9 +16,9 @@ func newObservers(c LaneConfig, m *metrics, h Hooks, log *slog.Logger) *observer
 	return &observers{metrics: m.lane(c.Name, labels), hooks: newHookCaller(h), notices: notices{log: log.With("lane", c.Name), labels: labels}}
 }
 
-// emit shows an event to each observer, and returns when all have seen it. Any goroutine of the lane may call it.
+// emit passes an event to each observer, and returns when all have seen it. Any goroutine of the lane may call it.
 //
-// It calls each by name, since a call through an interface would move the event to the heap.
+// It calls each observer directly, since a call through an interface would make the event escape to the heap.
 func (o *observers) emit(e event) {
 	o.metrics.on(e)
 	if o.hooks != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// settlement is an item and its outcome, on their way to the table. The item has no payload.
+// settlement is an item and its outcome, waiting to be saved. The item's payload has been dropped.
 type settlement struct {
 	item    machine.Item
 	outcome exporter.Outcome
@@ -15,7 +15,7 @@ type settlement struct {
 
 const codeHandedBack = "handed_back"
 
-// handedBack returns the outcome of an item that wasn't sent: its claim is undone.
+// handedBack returns the outcome of an item that wasn't sent: its claim is undone, and uses no attempt.
 func handedBack(delay time.Duration, why string) exporter.Outcome {
 	return exporter.Outcome{
 		Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, After: max(delay, time.Nanosecond),
@@ -31,14 +31,14 @@ func exhausted(why string) exporter.Outcome {
 	}
 }
 
-// retryDelay returns how long an item waits for its next attempt. A failure that says nothing about the item has the
-// shortest backoff, so that the item is sent soon after an outage, whatever happened to it before.
+// retryDelay returns how long an item waits for its next attempt. After a failure that isn't the item's fault, it
+// returns the shortest backoff, so that the item is sent soon after an outage ends, however many attempts it has had.
 func retryDelay(item *machine.Item, o *exporter.Outcome, policy machine.Policy) time.Duration {
 	switch {
 	case o.After != 0:
 		return o.After
 	case o.Health == exporter.Unreachable && o.Cost == machine.Unsent:
-		// The time spent waiting for a connection was a pause already: the destination got nothing.
+		// The destination got no request, so the time spent trying to connect counts towards the backoff.
 		return max(policy.Backoff(1)-item.Took, time.Nanosecond)
 	case o.Health == exporter.Unreachable && o.Cost != machine.Counted:
 		return policy.Backoff(1)

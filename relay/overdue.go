@@ -8,11 +8,12 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/due"
 )
 
-// passedOver checks for items that are overdue. If their wakes were lost, a sweep finds them. If a sweep can't claim
-// them either, and the lane claims nothing else, passedOver reports a trouble: no statement has failed, so nothing else
-// would tell.
+// passedOver checks for overdue items. If their wakes were lost, a sweep finds them. If the sweep can't claim them
+// either, and the lane claims nothing else, passedOver reports a Trouble. No statement fails in that case, so nothing
+// else would reveal the problem.
 func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration) error {
-	if l.pause.active() || l.turn.StandsBy() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) { // it is meant to claim nothing
+	// In these cases the lane claims nothing on purpose.
+	if l.pause.active() || l.turn.StandsBy() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) {
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil
 	}
@@ -25,7 +26,7 @@ func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration)
 		return err
 	}
 	if isolated, _ := l.flow.Isolated(0, time.Now()); isolated > 0 && inTurn || l.refused.unwritten.Holds(item) {
-		item = 0 // it waits for a probe of its key, or was sent
+		item = 0 // the item waits for a probe of its isolated key, or was sent and its outcome is unsaved
 	}
 	if item != 0 && !l.due.Chase(item) {
 		return nil // the next check tells whether the sweep has helped
@@ -35,7 +36,7 @@ func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration)
 	switch {
 	case item == 0 || busy || l.ordered() || len(others) > 0:
 		l.trouble.works(l.log, l.name, StepDue)
-	case l.trouble.fails("", StepCommit): // this is the cause
+	case l.trouble.fails("", StepCommit): // hanging commits are the cause, and are reported already
 	default:
 		l.trouble.failed(l.log, l.name, StepDue, "due items can't be claimed", fmt.Errorf("item %d is due, but no claim gets it: %w", item, l.trouble.cause(l.name, due.OverdueAfter)))
 	}

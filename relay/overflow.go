@@ -15,36 +15,38 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// overflow sends the items that a claim has given to the provider's stream, since they would have waited for a single call.
-// It is beside the lane's flow: if the stream fails, it closes, and the lane goes on with single calls.
+// overflow sends items in batches to the provider's high-volume endpoint, such as Stripe's meter event stream. In this
+// file, "the stream" is that endpoint, not replication. A claim routes an item here if it would otherwise have to wait
+// for a single call. The overflow is independent of the lane's circuit breaker: if the stream fails, the overflow
+// closes, and the lane goes on with single calls.
 //
 //	from    event                                         to
 //	closed  an item waits, and the stream passes a check  open
 //	open    a batch fails, or hangs                       closed, and checked as often as a paused lane
 //
-// Items gather for the next batch only while the stream's rate or all its calls are used up. It is safe for concurrent use.
-// A nil overflow is always closed.
+// Items accumulate for the next batch only while the stream's rate limit or concurrency limit is reached. An overflow
+// is safe for concurrent use. A nil overflow is always closed.
 type overflow struct {
 	sender *sender
 	stream exporter.Overflow
 	limits exporter.Limits
 	rate   *schedule.Rate
-	added  chan struct{} // has a token if items may wait
-	wanted chan struct{} // wakes the job that opens it
+	added  chan struct{} // signalled when items may be waiting for a batch
+	wanted chan struct{} // wakes the job that opens the overflow
 
 	answered moment // when a batch was last accepted
-	noted    moment // when the database was last told that the stream is in use
-	heeded   moment // when it was last asked whether the error reports are refused
+	noted    moment // when the use of the stream was last recorded in the database
+	heeded   moment // when the database was last asked whether a relay was denied the error reports
 
 	mu        sync.Mutex
-	running   bool // only Run has an overflow
+	running   bool // set only during Relay.Run; Drain and Pass don't use the overflow
 	open      bool
 	waiting   []streamedItem
 	reports   reportsAccess
-	failing   time.Time // the first failure since a batch was last accepted; zero if there is none
-	refusal   string    // the latest of them
+	failing   time.Time // time of the first failure since a batch was last accepted, or zero
+	refusal   string    // text of the latest failure
 	unreached time.Time // when the latest check failed; zero if it passed
-	notBefore time.Time // the next check
+	notBefore time.Time // earliest time for the next check
 }
 
 // streamedItem is a claimed item that waits for a batch.
@@ -56,10 +58,11 @@ type streamedItem struct {
 const (
 	// overflowMost limits the items that wait for a batch.
 	overflowMost = schedule.MaxClaim
-	// overflowPatience is how long a batch may hang while no other is accepted. Until then, further items begin their horizons.
+	// overflowPatience is how long a batch may hang, while no other batch is accepted, before the overflow closes. It
+	// is short because each item that is sent meanwhile starts its horizon.
 	overflowPatience = 3 * time.Second
-	// overflowPause is the longest pause between two checks of a closed stream, and between two claims of an item that has
-	// to be repeated there.
+	// overflowPause is the longest time between two checks of a closed stream, and between two claims of an item that
+	// must be sent again by the stream.
 	overflowPause = 2 * schedule.FirstPause
 )
 
@@ -75,7 +78,7 @@ func newOverflow(s *sender, stream exporter.Overflow) *overflow {
 	}
 }
 
-// room reports whether it is open, and how many more items it takes.
+// room returns how many more items the overflow takes, and whether it is open.
 func (o *overflow) room() (items int, open bool) {
 	if o == nil {
 		return 0, false
@@ -85,7 +88,7 @@ func (o *overflow) room() (items int, open bool) {
 	return max(0, overflowMost-len(o.waiting)), o.open && o.reports.works
 }
 
-// state returns what the lane's status says about it.
+// state returns whether the overflow is open, and its latest failure, for the lane's status.
 func (o *overflow) state() (open bool, refusal string) {
 	if o == nil {
 		return false, ""
@@ -95,15 +98,16 @@ func (o *overflow) state() (open bool, refusal string) {
 	return o.open && o.reports.works, cmp.Or(o.reports.failure, o.refusal)
 }
 
-// want says that items wait which might overflow. A lane whose items never do leaves the stream alone.
+// want asks for the overflow to be opened, because items are waiting that might use it. A lane that never has such
+// items never contacts the stream.
 func (o *overflow) want() {
 	if o != nil && len(o.stream.Meters()) > 0 {
 		signal(o.wanted)
 	}
 }
 
-// take removes the items whose route is the stream, sends them, and returns the others. While the relay doesn't run, it
-// leaves all to the exporter's single calls, which send such an item in a batch of its own.
+// take queues the items whose route is the stream, and returns the others. Outside Relay.Run, and for a probe, it
+// returns all items: the exporter's Deliver then sends each item with that route in a batch of its own.
 func (o *overflow) take(ctx context.Context, items []machine.Item, on lease) (others []machine.Item) {
 	isStreamed := func(it machine.Item) bool { return it.Route == machine.Streamed }
 	if o == nil || on.probe || !slices.ContainsFunc(items, isStreamed) {
@@ -146,7 +150,7 @@ func (o *overflow) handBack() {
 	}
 }
 
-// start lets it take items. Call run next.
+// start lets the overflow take items. Call run next.
 func (o *overflow) start() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,7 +194,7 @@ func (o *overflow) run(ctx context.Context) {
 	}
 }
 
-// nextBatch removes the items of the next call.
+// nextBatch removes and returns the items for the next call.
 func (o *overflow) nextBatch() []streamedItem {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -206,7 +210,7 @@ func (o *overflow) nextBatch() []streamedItem {
 	return batch
 }
 
-// send makes the call for a batch, whose first item has the oldest claim.
+// send makes the call for a batch. It uses the lease of the first item, whose claim is the oldest.
 func (o *overflow) send(batch []streamedItem) {
 	s, ctx, on := o.sender, batch[0].ctx, batch[0].lease
 	items := make([]machine.Item, len(batch))
@@ -234,7 +238,8 @@ func (o *overflow) send(batch []streamedItem) {
 	o.keepReportsRead(ctx)
 }
 
-// learn closes the stream if a batch has failed as a whole. Items that it provably hasn't got can go another way at once.
+// learn closes the overflow if a batch has failed as a whole. Items that provably never reached the stream become due
+// at once, and may then take either route.
 func (o *overflow) learn(items []machine.Item, outcomes []exporter.Outcome) schedule.News {
 	if i := slices.IndexFunc(outcomes, func(out exporter.Outcome) bool { return out.Kind == exporter.Accepted }); i >= 0 {
 		o.answered.set(time.Now())
@@ -262,12 +267,13 @@ func (o *overflow) learn(items []machine.Item, outcomes []exporter.Outcome) sche
 	return schedule.News{Cause: cause}
 }
 
-// failsBatch reports whether the stream was asked, and hasn't taken an item.
+// failsBatch reports whether an outcome shows that the stream was called, and didn't take the item.
 func failsBatch(out *exporter.Outcome) bool {
 	return failed(out) || out.Kind == exporter.Retry && out.Health == exporter.Healthy
 }
 
-// close closes a stream that is open, for at least as long as the provider has asked.
+// close closes the overflow if it is open. It stays closed for at least asked, the pause that the provider has
+// requested.
 func (o *overflow) close(why string, asked time.Duration) {
 	o.mu.Lock()
 	if o.open {
@@ -278,7 +284,8 @@ func (o *overflow) close(why string, asked time.Duration) {
 	o.handBack()
 }
 
-// pause returns the time between checks: a quarter of the trouble so far, as for a paused lane. It needs mu.
+// pause returns the time between checks: a quarter of the outage's duration so far, as for a paused lane. mu must be
+// held.
 func (o *overflow) pause() time.Duration {
 	if o.failing.IsZero() {
 		return schedule.ProbeEvery
@@ -293,7 +300,8 @@ func (o *overflow) failLocked(why string, asked time.Duration) {
 	o.sender.log.Debug("the provider's stream takes nothing; going on with single calls", "cause", why)
 }
 
-// opening returns the job that checks a closed stream when it is wanted.
+// opening returns the job that tries to open the overflow after a call of want. That requires a successful check of the
+// stream, and access to the provider's error reports.
 func (o *overflow) opening() job.Job {
 	return job.Job{First: job.Never, Every: job.Never, Wake: o.wanted, Run: job.Infallible(func(ctx context.Context) {
 		o.mu.Lock()
@@ -302,7 +310,8 @@ func (o *overflow) opening() job.Job {
 		untried := o.notBefore.IsZero()
 		o.mu.Unlock()
 		switch {
-		case !open && untried: // items wait for both answers, so ask for both at once
+		// This is the first time. Items are waiting for both results, so make both requests in parallel.
+		case !open && untried:
 			passed := make(chan bool, 1)
 			crash.Go(func() { passed <- o.check(ctx) })
 			read := o.readReports(ctx)
@@ -315,7 +324,7 @@ func (o *overflow) opening() job.Job {
 	})}
 }
 
-// check opens the stream if it passes a check, and reports whether it has.
+// check opens the overflow if the stream passes a check, and reports whether it passed.
 func (o *overflow) check(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
@@ -334,8 +343,8 @@ func (o *overflow) check(ctx context.Context) bool {
 	return true
 }
 
-// unreachedFor returns for how long the stream has taken nothing, if items want it and it fails its checks. Otherwise it
-// returns 0.
+// unreachedFor returns for how long the stream has been failing, if a check of it has failed recently. Otherwise it
+// returns 0. So it is also 0 once no items wait for the stream, since the checks then stop.
 func (o *overflow) unreachedFor() time.Duration {
 	if o == nil {
 		return 0

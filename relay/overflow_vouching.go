@@ -13,24 +13,27 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/unvouched"
 )
 
-// The stream accepts anything. This file sees to it that what it drops comes to light: by the provider's error reports,
-// and by the refusals of single calls.
+// The provider's stream accepts a batch without validating it, and may drop events afterwards. This file makes sure
+// that dropped events are noticed, in two ways. The provider's error reports must be readable while the stream is in
+// use. And when a single call is refused, similar items that were streamed just before are recorded for reconciliation.
 
 const (
-	// noteStreamingEvery is how often a lane that overflows records that, so that error reports are read.
+	// noteStreamingEvery is how often a lane records in the database that it uses the stream, so that the provider's
+	// error reports get polled.
 	noteStreamingEvery = time.Hour
-	// heedReportsEvery is how often it looks whether any relay was refused them.
+	// heedReportsEvery is how often the lane looks up whether the provider has denied any relay the error reports.
 	heedReportsEvery = 5 * time.Second
-	// refusedReportsPause is the pause before it asks for them again after a refusal. Providers allot few reads.
+	// refusedReportsPause is how long the lane waits before it requests the error reports again after a refusal.
+	// Providers allow few read requests.
 	refusedReportsPause = 3 * time.Minute
 )
 
-// reportsAccess says whether the provider's error reports can be read. Until they can, claims give the stream nothing. Items
-// that it may have already still go there.
+// reportsAccess says whether the provider's error reports can be read. Until they can, claims route no new items to the
+// stream. Items that may have reached the stream already are still sent there.
 type reportsAccess struct {
 	works     bool
 	failure   string
-	notBefore time.Time // the next try
+	notBefore time.Time // earliest time for the next try
 }
 
 // reportsRead is the result of exporter.Overflow.ReadReports.
@@ -39,7 +42,8 @@ type reportsRead struct {
 	err     error
 }
 
-// readReports tries to read the error reports. It returns nil if that has worked before, or has just failed.
+// readReports tests whether the error reports can be read. It makes no request and returns nil if they are known to be
+// readable, or if the last try failed too recently.
 func (o *overflow) readReports(ctx context.Context) *reportsRead {
 	o.mu.Lock()
 	access := o.reports
@@ -53,7 +57,8 @@ func (o *overflow) readReports(ctx context.Context) *reportsRead {
 	return &reportsRead{refused: refused, err: err}
 }
 
-// noteReports records the result of readReports. It only matters for a stream that is open.
+// noteReports records the result of readReports, in memory and in the database. It only matters while the overflow is
+// open.
 func (o *overflow) noteReports(ctx context.Context, read *reportsRead) {
 	if read == nil {
 		return
@@ -83,8 +88,8 @@ func (o *overflow) noteReports(ctx context.Context, read *reportsRead) {
 	o.sender.flow.Free()
 }
 
-// keepReportsRead follows each batch. Now and then it records that the stream is in use, and looks whether the reports were
-// refused since. If that fails, a later batch tries again.
+// keepReportsRead runs after each batch. At intervals, it records that the stream is in use, and looks up whether the
+// provider has since denied access to the error reports. If that fails, it tries again after a later batch.
 func (o *overflow) keepReportsRead(ctx context.Context) {
 	if time.Since(o.heeded.get()) < heedReportsEvery {
 		return
@@ -108,8 +113,9 @@ func (o *overflow) keepReportsRead(ctx context.Context) {
 	}
 }
 
-// recordingLapses returns the job that records which items the stream may have dropped. It repeats that for each lapse at
-// growing intervals, since batches may have been in flight.
+// recordingLapses returns the job that records which items the stream may have dropped. A lapse is a period, just
+// before a refused single call, in which the stream may have dropped items silently: see exporter.Lapse. The job
+// records each lapse repeatedly, at growing intervals, since some of its batches may still be in flight or unsaved.
 func (o *overflow) recordingLapses() job.Job {
 	var open []*lapse
 	return job.Paced(job.Job{First: job.Never, Wake: o.stream.Lapsed(), Least: lapsePause}, func(ctx context.Context) time.Duration {
@@ -124,16 +130,16 @@ func (o *overflow) recordingLapses() job.Job {
 	})
 }
 
-// lapsePause is the least time between two records of a lapse.
+// lapsePause is the least time between two passes over the same lapse.
 const lapsePause = 250 * time.Millisecond
 
-// lapse is a lapse whose items may not all be recorded yet.
+// lapse is an exporter.Lapse whose items may not all be recorded yet.
 type lapse struct {
 	exporter.Lapse
 	found, next time.Time
 }
 
-// record records a lapse's items if it is time to, and reports whether no further ones can follow.
+// record records a lapse's items if it is time to, and reports whether the lapse can have no further items.
 func (o *overflow) record(ctx context.Context, l *lapse) (complete bool) {
 	now := time.Now()
 	if now.Before(l.next) {

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 )
 
-// paceSeconds is the time over which a lane's pace is measured.
+// paceSeconds is the length of the sliding window over which throughput and latency are measured.
 const paceSeconds = 60
 
 // pace measures a lane's throughput and latency.
@@ -19,7 +19,7 @@ type pace struct {
 	failure *Failure            // the latest one
 }
 
-// second has the items that the provider took in one second.
+// second has the totals of the items that the provider accepted in one second.
 type second struct {
 	at    int64 // Unix time
 	items int64

@@ -30,11 +30,12 @@ func (p *PassResult) add(o PassResult) {
 }
 
 // Pass claims up to limit items of a lane, sends them once, and returns when all outcomes are written. It needs neither
-// Run nor a stream, so tests and programs that embed weir can deliver step by step. Don't call it while Run is running.
-// It hands old items back (see machine.Age); the next call has the provider's sums clear them first.
+// Run nor replication, so tests and programs that embed weir can deliver step by step. Don't call it while Run is
+// running. Pass doesn't send an item that is so old that a billing provider may have forgotten its identifier (see
+// machine.Age). The next call first checks such items against the provider's sums.
 //
 // Pass sends one round: no more items than the exporter takes at once, which is 16 for an [ExporterFunc]. It doesn't
-// look for outages, so each error uses an attempt. A scheduled job calls [Relay.Drain] instead, which continues until
+// detect outages, so each error uses an attempt. A scheduled job calls [Relay.Drain] instead, which continues until
 // nothing is due.
 func (r *Relay) Pass(ctx context.Context, lane string, limit int) (PassResult, error) {
 	l := r.laneNamed(lane)
@@ -86,7 +87,7 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 	return passResult(len(c.items), l.settler.run(ctx, noMoreOutcomes, true))
 }
 
-// passResult returns what became of so many claimed items.
+// passResult builds a PassResult from the number of claimed items and the settler's tally.
 func passResult(claimed int, tally settleTally) (PassResult, error) {
 	p := PassResult{
 		Claimed:     claimed,

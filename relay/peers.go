@@ -18,7 +18,8 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/takeover"
 )
 
-// This file joins a relay to its presence: what it tells the other relays, and what it does about theirs.
+// This file connects a relay to package presence, by which the relays on a database learn of each other through
+// weir.relays. It decides what this relay reports there, and how it reacts to the others' reports.
 
 func newPresence(r *Relay) *presence.Presence {
 	c := r.config
@@ -40,7 +41,7 @@ func newPresence(r *Relay) *presence.Presence {
 	return presence.New(c.Pool, r.store, c.Logger, me, presenceHost{r})
 }
 
-// presenceHost is a relay as a presence.Host.
+// presenceHost adapts a Relay to presence.Host.
 type presenceHost struct{ relay *Relay }
 
 func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) {
@@ -66,8 +67,8 @@ func (h presenceHost) Saw(me home.Relay, others []home.Relay) {
 	}
 }
 
-// Reported reports a failure, and the lanes that don't send, as troubles. A lane that awaits its account is paused
-// instead.
+// Reported is called after each report to weir.relays. It records a Trouble if the report has failed, and one for each
+// lane in which this relay may not send. A lane that only waits to learn its account is shown as paused instead.
 func (h presenceHost) Reported(err error) {
 	r := h.relay
 	if err == nil {
@@ -78,7 +79,7 @@ func (h presenceHost) Reported(err error) {
 	for _, l := range r.lanes {
 		log := l.log
 		if r.trouble.fails("", StepRelays) {
-			log = slog.New(slog.DiscardHandler) // the log has the reason already
+			log = slog.New(slog.DiscardHandler) // the cause has been logged already
 		}
 		l.sender.account.wake()
 		if why, _ := r.peers.Holds(l.name); why != "" && !keyaccount.IsUnread(why) {
@@ -105,7 +106,7 @@ func (l *lane) waits() string {
 	if len(why) > 0 {
 		return strings.Join(why, "; and it ")
 	}
-	if l.turn.StandsBy() { // no item waits for this relay
+	if l.turn.StandsBy() { // another relay sends the lane, so no item waits for this one
 		return ""
 	}
 	if why := l.sender.old.Waits(); why != "" {
@@ -113,7 +114,7 @@ func (l *lane) waits() string {
 	}
 	s := l.status()
 	if s.HaltedBy != 0 || s.Paused == control.Paused {
-		return "" // the database shows it to everybody
+		return "" // everybody can read these two reasons from the database itself
 	}
 	return s.Standstill()
 }

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// laneProgress has the times at which a lane last got somewhere. The lane's parts write them, and the relay's checks read
-// them.
+// laneProgress has the times at which a lane last made progress. The lane's parts write them, and the relay's health
+// checks read them.
 type laneProgress struct {
 	once    sync.Once     // closes reached
 	reached chan struct{} // closed once the database has responded
 
 	advanced moment // the lane began to run, or has claimed, settled, or found nothing to do
 	claimed  moment // a claim returned items
-	sent     moment // the latest call with outcomes began
+	sent     moment // when the latest call that has returned began
 }
 
 func newLaneProgress() *laneProgress { return &laneProgress{reached: make(chan struct{})} }
@@ -22,7 +22,7 @@ func newLaneProgress() *laneProgress { return &laneProgress{reached: make(chan s
 // begin records that the lane begins to run.
 func (p *laneProgress) begin() { p.advanced.set(time.Now()) }
 
-// advance records that the lane has got somewhere, so the database has responded.
+// advance records that the lane has made progress, which implies that the database has responded.
 func (p *laneProgress) advance() {
 	p.once.Do(func() { close(p.reached) })
 	p.advanced.set(time.Now())

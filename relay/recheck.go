@@ -14,21 +14,24 @@ import (
 )
 
 const (
-	// recheckEvery is how often a paused lane without items asks its provider.
+	// recheckEvery is how often a paused lane that has no items checks its provider.
 	recheckEvery = 15 * time.Second
-	// outageCheckEvery is the least time between two checks of a provider that fails for the lane's few items.
+	// outageCheckEvery is the least time between two checks of a provider whose calls fail, but too few to pause the
+	// lane.
 	outageCheckEvery = time.Minute
-	// After a check that has timed out, and may still be in the provider's queue, there is none for so many timeouts.
+	// A check that has timed out may still be in a small receiver's queue. So the next check waits for
+	// timeoutsAfterLateCheck times the exporter's timeout.
 	timeoutsAfterLateCheck = 4
 )
 
 // errNoCheck is the result of a check for an exporter that has none.
 var errNoCheck = errors.New("the exporter has no check, so only an item can show that the destination is back")
 
-// rechecking asks the provider what the lane's items can't tell.
+// rechecking returns the job that checks the provider when the lane has too few items to learn its state from them.
 //
-// It begins a pause if too few items wait to tell an outage from their own fault. And it ends a pause that no item can end:
-// after a fix, another relay may send all items, and this one would report the pause until it next gets one.
+// The job pauses the lane if calls fail, but too few to tell an outage from faulty items, and the check fails too. It
+// also ends a pause when there is no item to probe with. After an outage, another relay may send all items, and this
+// relay would otherwise report the pause until it next claims one.
 func (s *sender) rechecking() job.Job {
 	var checked, notBefore time.Time
 	return job.Job{First: recheckEvery, Every: recheckEvery, Run: job.Infallible(func(ctx context.Context) {
@@ -47,22 +50,26 @@ func (s *sender) rechecking() job.Job {
 	})}
 }
 
-// seemsUp reports whether nothing shows that the destination is down, after a call for items has failed.
+// seemsUp is called after a call for items has failed. It reports whether the destination appears to be up: no other
+// items fail, no check fails, and the lane isn't paused.
 func (s *sender) seemsUp(ctx context.Context, items []machine.Item, on lease) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Until(on.until)/2) // the rest is for the settle
+	// Leave the other half of the remaining lease for saving the outcomes.
+	ctx, cancel := context.WithTimeout(ctx, time.Until(on.until)/2)
 	defer cancel()
 	if s.othersFail(ctx, items) || s.checkForOutage(ctx) {
 		return false
 	}
 	reason, _ := s.flow.Paused(time.Now())
-	if reason == schedule.Unreachable && on.probe { // a check has begun this pause, and no other item would end it
+	// A failed check began this pause, and there is no other item whose success would end it.
+	if reason == schedule.Unreachable && on.probe {
 		s.flow.Resume()
 		s.observers.emit(laneResumed(reason))
 	}
 	return reason == ""
 }
 
-// othersFail reports whether further items may be failing. It asks the table, since another relay may have made their calls.
+// othersFail reports whether items other than these may be failing too. It queries the table, since another relay may
+// have made their calls.
 func (s *sender) othersFail(ctx context.Context, items []machine.Item) bool {
 	store := s.home.Current()
 	if store == nil { // the outcomes won't be written
@@ -80,7 +87,7 @@ func (s *sender) othersFail(ctx context.Context, items []machine.Item) bool {
 	return tried || err != nil
 }
 
-// checkForOutage reports whether the provider fails a check, and then pauses the lane.
+// checkForOutage checks the provider, and reports whether the check has failed. If so, it pauses the lane.
 func (s *sender) checkForOutage(ctx context.Context) (failed bool) {
 	err := s.probeProvider(ctx)
 	if err == nil || errors.Is(err, errNoCheck) {
@@ -93,10 +100,11 @@ func (s *sender) checkForOutage(ctx context.Context) (failed bool) {
 	return true
 }
 
-// admitUnchecked decides whether the item of a probe is sent without a check, as a canary.
+// admitUnchecked decides whether the item of a probe is sent without a check first, as a canary: see canaries.
 //
-// While the credentials are refused, each one is: the provider then reads no item, and only an item makes the exporter
-// inspect its account again. That ends once an item may have arrived, since then the refusal was only the check's.
+// While the provider refuses the credentials, every probe is sent that way. That is safe, since the provider then
+// refuses items unread. It is also necessary, since only sending an item makes the exporter inspect its account again.
+// This exception ends as soon as an item may have arrived, which shows that the provider refused only the check.
 func (s *sender) admitUnchecked(it *machine.Item, domain string) bool {
 	now := time.Now()
 	s.canaries.follow(s.flow.Succeeded(), now)
@@ -137,7 +145,8 @@ func (s *sender) recheck(ctx context.Context) {
 	s.observers.emit(laneResumed(reason))
 }
 
-// probeProvider returns nil if the provider would take items. It sends none, and asks on a new connection.
+// probeProvider checks the provider, and returns nil if it would accept items. It sends no item, and uses a new
+// connection.
 func (s *sender) probeProvider(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(transmit.NotBefore(ctx, time.Now()), s.limits.Timeout)
 	defer cancel()

@@ -8,16 +8,17 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/sieve"
 )
 
-// refusedRows keeps rows that the database refuses from stopping a lane. The rows of a claim or settle that has failed go
-// into a sieve, and no ordinary claim takes an item that is in one. It is safe for concurrent use.
+// refusedRows keeps a few rows that the database refuses to update from stopping a whole lane. The rows of a failed
+// claim or settle are set aside in a sieve, which bisects them to find the rows at fault: it retries ever smaller
+// groups, called parts. Ordinary claims skip the items that are in a sieve. It is safe for concurrent use.
 //
 // The cause may be a constraint, a trigger or a lock. A statement that hangs for 3 to 5 seconds counts as failed. Only
-// this item waits, and weir doctor names it with the cause. The relay keeps a refused outcome in memory and renews the
-// item's lease. If it stops, the item is sent once more with the same identifier. With unwrittenMost refused outcomes,
-// the lane stops claiming.
+// the refused item waits, and weir doctor names it with the cause. If the database refuses an outcome, the relay keeps
+// the outcome in memory and renews the item's lease. If the relay stops meanwhile, the item is sent once more, with the
+// same identifier. When unwrittenMost outcomes are refused, the lane stops claiming.
 type refusedRows struct {
-	unclaimed *sieve.Sieve[due.Wake]   // items whose claims have failed; the claimer works it
-	unwritten *sieve.Sieve[settlement] // outcomes whose settles have failed; the settler works it
+	unclaimed *sieve.Sieve[due.Wake]   // items whose claims have failed; the claimer retries them
+	unwritten *sieve.Sieve[settlement] // outcomes that couldn't be saved; the settler retries them
 	reporting sync.Mutex               // held by reportRefused
 }
 
@@ -38,7 +39,8 @@ func (r *refusedRows) any() bool {
 	return unclaimed+unwritten > 0
 }
 
-// reportRefused reports the rows that the database refuses: as a trouble, and to weir.relays, where weir doctor reads it.
+// reportRefused reports the rows that the database refuses: as a trouble, and to weir.relays, where weir doctor reads
+// it.
 func (l *laneShared) reportRefused() {
 	l.refused.reporting.Lock()
 	defer l.refused.reporting.Unlock()

@@ -23,8 +23,8 @@ type Relay struct {
 	store    *machine.Store
 	home     *homewatch.Watch
 	peers    *presence.Presence
-	lifeline *takeover.Lifeline // shows the others that this relay lives
-	takeover *takeover.Watch    // finds out if they do
+	lifeline *takeover.Lifeline // shows other relays that this one is alive
+	takeover *takeover.Watch    // detects dead relays, and frees their items
 	counter  *checkpoint.Counter
 	due      *due.Lanes
 	trouble  *troubles
@@ -33,21 +33,21 @@ type Relay struct {
 	lanes    []*lane
 
 	draining sync.Mutex  // held by Drain
-	stopping atomic.Bool // Run claims no more
+	stopping atomic.Bool // Run has stopped claiming
 
 	scraped  atomic.Int64           // Unix time of the latest scrape
-	census   atomic.Pointer[census] // for the metrics while the relay doesn't stream; nil: unknown
-	compared atomic.Bool            // the latest check of halves has succeeded
+	census   atomic.Pointer[census] // for the metrics while the relay doesn't read the WAL; nil if unknown
+	compared atomic.Bool            // the latest audit for incomplete items has succeeded
 
 	mu        sync.Mutex
 	halves    HalvesStatus
 	forgotten []checkpoint.ForgottenSlot
 }
 
-// census is the counts of a relay that doesn't stream.
+// census has the counts of items by state, for a relay that doesn't read the WAL and so can't maintain them itself.
 type census struct {
 	counts machine.Counts
-	at     time.Time // when they were right
+	at     time.Time // when the counts were accurate
 }
 
 // New returns a relay. It does nothing before Run, Drain or Pass.
@@ -73,7 +73,7 @@ func New(c Config) (*Relay, error) {
 	r.lifeline = newLifeline(c)
 	r.takeover = newTakeoverWatch(r)
 	r.trouble = &troubles{}
-	embedded := c.ties().Servers == nil // only weir run can set it
+	embedded := c.ties().Servers == nil // only weir run can set Servers
 	r.unread = newUnreadSources(c.Pool, c.Logger, embedded)
 	r.due = newDueLanes(r)
 	shared := &relayShared{config: c, home: r.home, peers: r.peers, trouble: r.trouble, dueLanes: r.due}
@@ -113,16 +113,17 @@ func (r *Relay) laneNamed(name string) *lane {
 	return nil
 }
 
-// UnsettledError reports that a stop gave up outcomes: the database didn't take them within Config.Grace, or a call
-// didn't return. After their leases have expired, the items are sent again under the same identifiers. Test with
-// errors.As.
+// UnsettledError reports that the relay stopped without saving some outcomes: the database didn't take them within
+// Config.Grace, or a call didn't return. After their leases have expired, the items are sent again under the same
+// identifiers. Test with errors.As.
 type UnsettledError struct{ Items int64 }
 
 func (e *UnsettledError) Error() string {
 	return fmt.Sprintf("relay: stopped without saving the outcomes of %d items: they are sent again, under the same identifiers, after their leases have expired", e.Items)
 }
 
-// HalvesStatus has the numbers of items that lack one of their two rows, as of the last comparison of all items.
+// HalvesStatus counts incomplete items, as of the last audit of all items. A complete item has one row in weir.outbox
+// and one in weir.deliveries.
 type HalvesStatus struct {
 	Unstaged int `json:"unstaged"` // without a row in weir.deliveries: never sent
 	Orphaned int `json:"orphaned"` // without a row in weir.outbox: nothing to send

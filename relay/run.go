@@ -12,12 +12,13 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
-// Run delivers items until ctx ends, and then stops in order. It returns nil after an orderly stop, and an
-// *UnsettledError if it had to give up outcomes. It returns another error only if the database refuses the credentials
-// at the start.
+// Run delivers items until ctx ends, and then shuts down gracefully. It returns nil after a graceful shutdown, and an
+// *UnsettledError if some outcomes couldn't be saved. It returns another error only if the database refuses the
+// credentials at the start.
 //
-// ORDER of the stop: claims end, and a standby takes over; calls in flight end, or are cancelled after Grace; outcomes are written, and unsent
-// items handed back; the last checkpoint is written, and its position confirmed; the stream ends.
+// ORDER of the shutdown: claims end, and a standby relay takes over; calls in flight end, or are cancelled after Grace;
+// outcomes are written, and unsent items handed back; the last checkpoint is written, and its WAL position confirmed to
+// the server; replication ends.
 func (r *Relay) Run(ctx context.Context) error {
 	if err := r.greet(ctx); err != nil {
 		return err
@@ -44,9 +45,9 @@ func (r *Relay) Run(ctx context.Context) error {
 	}
 
 	var stream, lanes crash.Group
-	var givenUp atomic.Int64 // outcomes
+	var givenUp atomic.Int64 // number of outcomes that weren't saved
 	stream.Go(func() { _ = r.counter.Run(streaming) })
-	// Until all calls have ended, no other relay may take over.
+	// Keep reporting to weir.relays until all calls have ended, so that no other relay takes over their items.
 	stream.Go(func() {
 		r.lifeline.AwaitFirstTry(streaming)
 		r.peers.Run(streaming, time.Time{})
@@ -99,7 +100,8 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// serverChanged is called when the pool has reached another server. That may happen without any error.
+// serverChanged is called when the pool has connected to another server, as after a failover. That can happen without
+// any statement failing.
 func (r *Relay) serverChanged() {
 	r.home.Suspect()
 	r.takeover.ConnectionLost()
@@ -119,7 +121,8 @@ func (r *Relay) welcome(ctx context.Context) {
 	}
 }
 
-// greet returns an error if the database refuses the pool's credentials. If it doesn't respond, the lanes keep trying.
+// greet returns an error if the database refuses the pool's credentials. If the database doesn't respond, greet returns
+// nil, and the lanes keep trying.
 func (r *Relay) greet(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -129,11 +132,12 @@ func (r *Relay) greet(ctx context.Context) error {
 	return nil
 }
 
-// followAgain is the pause before the stream is tried again after an error that a person has to fix.
+// followAgain is the pause before replication is tried again after an error that an operator has to fix.
 const followAgain = time.Minute
 
-// follow keeps the stream going. If streaming isn't possible, the relay polls and reports the trouble. If the server
-// refuses credentials that have never worked, follow returns the error, since somebody is watching the start.
+// follow keeps replication running. While that isn't possible, the relay polls and reports a Trouble. If the server
+// refuses credentials that have never worked, follow returns the error instead: the relay has just been started, so
+// somebody is probably watching.
 func (r *Relay) follow(ctx context.Context) error {
 	for {
 		err := r.stream.Run(ctx)

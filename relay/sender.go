@@ -12,11 +12,12 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// sender is the second part of a lane. It calls the exporter with claimed items, and passes each item with its outcome to
-// the settler. An item that can't be sent now is handed back, which is an outcome too. This file has the usual way. The
-// files beside it have the call itself, items with keys, runs, and what other relays have to do with an outcome.
+// sender is the second part of a lane. It calls the exporter with claimed items, and passes each item with its outcome
+// to the settler. An item that can't be sent now is handed back: it gets an outcome that undoes its claim. This file
+// has the usual path. The other sender_*.go files cover the call itself, items with keys, runs, items that are claimed
+// ahead, and outcomes that depend on other relays.
 //
-// The claimer's goroutine calls send, which starts a goroutine for each call. So all of a sender is safe for concurrent
+// The claimer's goroutine calls send, which starts a goroutine for each call. So a sender must be safe for concurrent
 // use: only its last five fields change after newSender.
 type sender struct {
 	*laneShared
@@ -24,14 +25,14 @@ type sender struct {
 
 	exporter exporter.Exporter
 	key      func(*machine.Item) string // nil if any items may be in flight together
-	old      *olditems.Keeper           // holds back items that the provider may have forgotten; nil unless it bills
-	overflow *overflow                  // sends what would wait; nil unless the exporter has one
+	old      *olditems.Keeper           // withholds items that the provider may have forgotten; nil unless it bills
+	overflow *overflow                  // batches items that would wait for a call; nil if the exporter can't
 	runDepth int                        // the most items of one run in a call
 	runTime  time.Duration              // how long a run may keep its slot
 
 	keys       keyQueues   // claimed items that wait for others with their keys
-	stopping   atomic.Bool // runs don't go on
-	missedSlot moment      // when an item that was claimed ahead last went back
+	stopping   atomic.Bool // set at shutdown, so that runs don't continue
+	missedSlot moment      // when an item that was claimed ahead last failed to get a slot
 	canaries   canaries    // of the latest outage
 	account    accountWait // while the account of a new key is unknown
 }
@@ -50,25 +51,25 @@ func newSender(shared *laneShared, e exporter.Exporter, old *olditems.Keeper, se
 
 // lease says when and how the items of one claim may be sent.
 type lease struct {
-	began time.Time // the claim began then, by this host's clock
-	until time.Time // it holds at least until then, while this relay lives
+	began time.Time // when the claim began, by this host's clock
+	until time.Time // the lease lasts at least until then, if this relay stays alive
 	probe bool      // the item is a probe of the breaker
-	pass  bool      // Pass has claimed the items: all are sent, and the lane learns nothing from it
-	runs            // the items that follow others
+	pass  bool      // claimed by Pass: all items are sent, and flow control ignores the results
+	runs            // the items that follow others in runs
 }
 
-// send sends the items of a claim, in a goroutine for each call, or for each key. It returns the longest delay of items
-// that went back only to wait for their key's turn.
+// send sends the items of a claim, in a goroutine for each call, or for each key. It returns the longest delay of the
+// items that it handed back only because their key's queue was full.
 //
-// It doesn't wait for the calls. It may wait for tokens of the rate limit, but rarely does, since the claimer asks for no
-// more items than there are tokens. It also waits for the slots of items that were claimed ahead.
+// It doesn't wait for the calls. It may wait for tokens of the rate limit, but rarely does, since the claimer asks for
+// no more items than there are tokens. It also waits for the slots of items that were claimed ahead.
 func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	now := time.Now()
 	s.flow.Claimed(c.items)
 	s.observers.emit(claimEnded{items: c.items, woken: c.woken, swept: c.swept, spent: s.spent, during: Interval{c.began, now}})
 	ready := c.items[:0]
 	for i := range c.items {
-		it := &c.items[i] // a copy would be made on the heap
+		it := &c.items[i] // a pointer, since a copy would escape to the heap
 		if outcome, withheld := s.withhold(it); withheld {
 			s.finishUnsent(*it, outcome)
 		} else {
@@ -92,7 +93,8 @@ func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) 
 		const why = "an earlier item has its identity, and was sent"
 		return exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: it.Barred, Detail: why}, true
 	}
-	if !s.unrepeatable(it) { // once that is handed back, nothing says that its lease had expired
+	// Never hand back an unrepeatable item: that would erase the only sign that its earlier lease had expired.
+	if !s.unrepeatable(it) {
 		if it.Unread {
 			return handedBack(0, "the payloads before it fill the relay's memory"), true
 		}
@@ -106,7 +108,7 @@ func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) 
 	return exporter.Outcome{}, false
 }
 
-// unrepeatable reports whether an item may have arrived at a receiver that doesn't ignore repeats.
+// unrepeatable reports whether an item may already have arrived at a receiver that doesn't ignore duplicates.
 func (s *sender) unrepeatable(it *machine.Item) bool { return s.limits.Once && it.TakenOver }
 
 // spent returns why a claimed item must never be sent again, or "".
@@ -117,7 +119,7 @@ func (s *sender) spent(it *machine.Item) string {
 	return it.Exhausted(s.store.Policy())
 }
 
-// sendBatch sends items in one call, without waiting for others, and then the rest of their runs.
+// sendBatch starts a goroutine that sends items in one call, and then the rest of their runs in further calls.
 func (s *sender) sendBatch(ctx context.Context, items []machine.Item, on lease) {
 	s.flow.TakeSlot()
 	s.awaitToken(ctx)
@@ -165,7 +167,8 @@ func (s *sender) finishUnsent(it machine.Item, o exporter.Outcome) {
 // start prepares the sender for a lane that begins to run.
 func (s *sender) start() { s.stopping.Store(false) }
 
-// stop hands back the items that wait for others with their keys, and ends runs. Calls in flight continue.
+// stop hands back the items that are queued behind their keys or for the overflow, and keeps runs from continuing.
+// Calls in flight continue.
 func (s *sender) stop() {
 	s.stopping.Store(true)
 	s.overflow.stop()
@@ -175,7 +178,7 @@ func (s *sender) stop() {
 }
 
 // awaitIdle waits until each claimed item has its outcome. If ctx ends first, an exporter hasn't returned by its
-// deadline, and awaitIdle returns how many items it leaves behind.
+// deadline, and awaitIdle returns how many items still have no outcome.
 func (s *sender) awaitIdle(ctx context.Context) (left int) {
 	for {
 		held, _ := s.flow.Held()

@@ -15,16 +15,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file makes a lane's calls to its exporter, and gives up those that hang at a billing provider.
+// This file makes a lane's calls to its exporter. For a billing provider, it also cancels calls that hang.
 
-// errOvertaken cancels a call that hangs.
+// errOvertaken is the cause with which a call is cancelled if it hangs while later calls get responses.
 var errOvertaken = errors.New("no response, while later calls had theirs")
 
-// lateDelay is the pause before an item is due again if its lease was about to end. Without it, the item could be late
-// again.
+// lateDelay is the delay of an item that was handed back because its lease was about to end. Without a delay, the same
+// could happen again at once.
 const lateDelay = time.Second
 
-// call makes one call of Deliver and returns its outcomes. An item with a key goes alone.
+// call makes one call of Deliver and returns its outcomes. If the exporter has keys, items is a single item.
 func (s *sender) call(ctx context.Context, key string, items []machine.Item, on lease) []exporter.Outcome {
 	if s.tooLate(ctx, on) {
 		s.flow.NotSent(key, on.probe)
@@ -57,8 +57,8 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	return outcomes
 }
 
-// tooLate reports whether a call must not begin. If the process was stopped since the claim, another relay may have claimed the
-// items by now.
+// tooLate reports whether a call must not begin, because ctx has ended or the lease could end before the call does. If
+// the process was suspended since the claim, another relay may have claimed the items by now.
 func (s *sender) tooLate(ctx context.Context, on lease) bool {
 	return ctx.Err() != nil || timeout.Left(on.until) < s.limits.Timeout
 }
@@ -67,7 +67,7 @@ func lateOutcomes(items int) []exporter.Outcome {
 	return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, items)
 }
 
-// endCall completes the outcomes of a call, and tells the observers.
+// endCall finalizes the outcomes of a call, and tells the observers.
 func (s *sender) endCall(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease, during Interval) callEnded {
 	s.heedPeers(ctx, items, outcomes, on)
 	for i := range items {
@@ -79,7 +79,8 @@ func (s *sender) endCall(ctx context.Context, items []machine.Item, outcomes []e
 	return e
 }
 
-// judge lets the flow learn from a call, which decides what its failures cost.
+// judge reports a call to the lane's flow control, which decides whether its failures use attempts, and how long the
+// items back off.
 func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lease) {
 	var reported []exporter.Outcome
 	if s.attemptsSet {
@@ -104,7 +105,7 @@ func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lea
 	}
 }
 
-// bills reports whether the destination is a billing provider, which ignores repeats.
+// bills reports whether the destination is a billing provider. Those ignore duplicates.
 func (s *sender) bills() bool { return s.old != nil }
 
 // waitsOut reports whether a call gets its whole timeout, even if it seems to hang.
@@ -112,7 +113,8 @@ func (s *sender) waitsOut(key string, on lease) bool {
 	if !s.bills() || !s.keyed() || s.limits.Once || on.pass {
 		return true
 	}
-	return !on.probe && s.flow.Holds(key) // a held customer may only be slow
+	// A key that is already isolated gets its whole timeout, since the provider may only be slow for that customer.
+	return !on.probe && s.flow.Holds(key)
 }
 
 // These are the codes of outcomes that the relay gives a call itself.
@@ -122,28 +124,29 @@ const (
 	codeBadAnswer = "exporter_answer"
 )
 
-// mayExcuse reports whether a failure may use no attempt just because the provider might be down. A bug of the exporter is
-// no outage, and whoever allows only one attempt wants no second one on a guess.
+// mayExcuse reports whether a failure may go uncounted on the mere suspicion that the provider is down. It may not if
+// the exporter has a bug, which is no outage. Nor may it if the policy allows only one attempt, since that user wants
+// no second attempt based on a guess.
 func (s *sender) mayExcuse(o *exporter.Outcome) bool {
 	return o.Code != codePanic && o.Code != codeBadAnswer && s.store.Policy().MaxAttempts > 1
 }
 
-// failed reports whether the provider was asked, and didn't deal with the item.
+// failed reports whether the provider was called, and failed to process the item.
 func failed(o *exporter.Outcome) bool {
 	return o.Health != exporter.Healthy && (o.Health != exporter.NotCalled || o.Code == codeTimeout)
 }
 
-// tried notes for whom a call has worked.
+// tried tells package due for which tenants a call has succeeded or failed, which affects their round-robin order.
 func (s *sender) tried(key string, items []machine.Item, outcomes []exporter.Outcome) {
 	for i := range items {
-		// A batch often has runs of one tenant. Only the last of each counts.
+		// A batch often has consecutive items of one tenant. Only the last of those counts.
 		if i+1 == len(items) || items[i+1].TenantKey != items[i].TenantKey {
 			s.due.Called(key, &items[i], failed(&outcomes[i]))
 		}
 	}
 }
 
-// deliverKeyed is deliverChecked, but gives up if the provider hangs for this key while it responds to others.
+// deliverKeyed is like deliverChecked, but cancels the call if it hangs while the provider responds for other keys.
 func (s *sender) deliverKeyed(ctx context.Context, items []machine.Item, on lease, start time.Time) (outcomes []exporter.Outcome, hung bool) {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
@@ -161,9 +164,9 @@ func (s *sender) deliverKeyed(ctx context.Context, items []machine.Item, on leas
 	return outcomes, hung
 }
 
-// deliverChecked is deliver, but sends the item of a probe only after the provider has passed a check. Otherwise each
-// probe of a long outage would leave another item that may have arrived, and that becomes uncertain at its horizon.
-// Canaries are the exception.
+// deliverChecked is like deliver, but sends the item of a probe only after the provider has passed a check. Otherwise
+// each probe in a long outage would leave one more item that may have arrived, and each of those would become uncertain
+// at its horizon. Only canaries are sent without the check.
 func (s *sender) deliverChecked(ctx context.Context, items []machine.Item, on lease) []exporter.Outcome {
 	if _, hasCheck := s.exporter.(exporter.Probed); !hasCheck || !on.probe {
 		return s.deliver(ctx, items)
@@ -216,7 +219,8 @@ func (s *sender) deliverTo(ctx context.Context, e exporter.Exporter, items []mac
 	return outcomes
 }
 
-// domain returns what is likely to fail together with an item: the items of its key, or only itself.
+// domain returns an item's failure domain, the group of items that are likely to fail together: its key, or else only
+// the item itself.
 func domain(key string, it *machine.Item) string {
 	if key != "" {
 		return key

@@ -37,14 +37,15 @@ type claimedItem struct {
 	item machine.Item
 }
 
-// keyedItem is an item whose turn it is, and its key.
+// keyedItem is an item that may be sent now, and its key.
 type keyedItem struct {
 	key string
 	claimedItem
 }
 
-// sendByKey sends each item, unless another one with its key is in flight. Then it waits for that one, or is handed back.
-// sendByKey returns the longest delay of those that went back to wait for their turn. The last ahead items have no slots yet.
+// sendByKey sends each item, unless another item with its key is in flight. In that case the item is queued, or handed
+// back if the key's queue is full. sendByKey returns the longest delay of the items that it handed back for that
+// reason. ahead is the number of items, at the end of items, that have no slots yet: see sender_ahead.go.
 func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, ahead int) (deferred time.Duration) {
 	withSlots := len(items) - ahead
 	until := time.Now().Add(slotWait)
@@ -64,8 +65,8 @@ func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, 
 	return deferred
 }
 
-// lineUp reports whether the caller is to send an item. If not, it waits for another with its key, or was handed back.
-// deferred is its delay if it went back since its key's queue is full.
+// lineUp reports whether the caller should send an item now. If not, lineUp has queued the item behind its key, or
+// handed it back. deferred is the item's delay if it was handed back because its key's queue is full.
 func (s *sender) lineUp(ctx context.Context, h claimedItem) (key string, first bool, deferred time.Duration) {
 	key = s.keyOf(&h.item)
 	if !s.admits(key, &h) {
@@ -80,15 +81,15 @@ func (s *sender) lineUp(ctx context.Context, h claimedItem) (key string, first b
 		return key, first, 0
 	}
 	if h.item.Follows != 0 {
-		deferred = 0 // its next claim finds its delay
+		deferred = 0 // the item is in a run; its delay is worked out at its next claim
 	}
 	s.handBack(h, deferred, "others with its key are in flight")
 	return key, false, deferred
 }
 
-// sendKey sends an item, and one after the other those that get their turn by that: the next of its key, and the next
-// of its run. They use only one slot, so a busy key leaves the others to other keys. After a failure, or if the lane is
-// paused, the waiting items are handed back.
+// sendKey sends an item, and then, one at a time, the items that were waiting for it: the next in its key's queue, and
+// the next in its run. They all use one slot, so a busy key leaves the other slots to other keys. After a failure, or
+// if the lane is paused, the waiting items are handed back.
 func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 	defer s.flow.FreeSlot()
 	for turns := append(make([]keyedItem, 0, 2), first); len(turns) > 0; turns = slices.Delete(turns, 0, 1) {
@@ -102,7 +103,8 @@ func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 			fails := failed(&outcomes[0])
 			if outcomes[0].Health == exporter.Busy && s.flow.Collides(sent.key) {
 				fails = false
-				if s.keys.waits(sent.key) { // the next item would meet the same call
+				// Another client has a call in flight for this key. Wait, or the next item would collide with it too.
+				if s.keys.waits(sent.key) {
 					wait(ctx, min(outcomes[0].After, schedule.FirstPause))
 				}
 			}
@@ -120,8 +122,8 @@ func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 	}
 }
 
-// nextOfKey returns the next item of a key that may be sent, after a call that took so long. If the key yields, it hands
-// back all that wait.
+// nextOfKey returns the next item of a key that may be sent. took is the duration of the key's last call. If yields is
+// set, nextOfKey hands back all of the key's queued items instead.
 func (s *sender) nextOfKey(key string, took time.Duration, yields bool) (_ claimedItem, more bool) {
 	for {
 		next, more := s.keys.next(key, took)

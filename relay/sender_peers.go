@@ -10,8 +10,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// heedPeers completes the outcomes of a call, before they are settled. An item is quarantined only if every relay that
-// might send it has refused it, by a reading of the relays from after its claim.
+// heedPeers adjusts the outcomes of a call for the other relays, before they are saved. Relays may differ in mapping or
+// version, so an item is quarantined only if every relay that might send it has refused it. Otherwise it is handed
+// back. The list of relays must have been read after the item's claim. heedPeers also records the lane's destination
+// when an item in live mode is accepted.
 func (s *sender) heedPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
 	if s.peers == nil {
 		return
@@ -36,5 +38,5 @@ func (s *sender) heedPeers(ctx context.Context, items []machine.Item, outcomes [
 	}
 }
 
-// peerDelay is the pause before an item is claimed again that was claimed by an old view of the relays.
+// peerDelay is the delay of an item that was handed back because it was claimed with an outdated list of relays.
 const peerDelay = 200 * time.Millisecond

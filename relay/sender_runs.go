@@ -8,39 +8,41 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file leads a claim's runs (see machine.Runs) through the calls. An item that follows another is sent when that
-// one is accepted, or in one batch with it if the exporter keeps order. In every other case it is handed back.
+// This file sends the runs of a claim (see machine.Runs). A run is several consecutive items of an ordered lane that
+// must arrive in order. Each item is sent once its predecessor is accepted, or in the same batch if the exporter keeps
+// order within a batch. Otherwise the item is handed back.
 //
-// With per_key and per_source, a relay claims a run: the first open item of a key and those that follow it, as many as
-// it can send in a quarter of a second, and at most 1,000, or 8 while calls fail. An item that may have been sent
-// before goes alone. There are no runs with stop_the_line or "repeat: false", or while relays differ in what they can
-// send.
+// With the orders per_key and per_source, a run is the first open item of a key and those that follow it: as many as
+// the relay can send in a quarter of a second, and at most 1,000, or 8 while calls fail. An item that may have been
+// sent before is claimed alone. There are no runs with stop_the_line or "repeat: false", or while relays differ in what
+// they can send.
 //
-//   - The rest of a run goes back without using an attempt if an item isn't accepted, if the run has lasted a second or
-//     its lease is about to end, or if the relay stops.
+//   - The rest of a run is handed back, without using an attempt, if an item isn't accepted, if the run has lasted a
+//     second or its lease is about to end, or if the relay stops.
 //   - If the response to a batch is lost, only the first item of each run uses an attempt, but the horizon begins for
 //     all.
-//   - If the relay is killed, each unsettled item of the run uses an attempt, and its horizon begins, even if it wasn't
-//     sent.
-//   - If an earlier item commits late, or is released, a run may go on beside that item for up to a second.
+//   - If the relay is killed, each item of the run whose outcome isn't saved uses an attempt, and its horizon begins,
+//     even if it wasn't sent.
+//   - If an earlier item of the key commits late, or is released from a hold, a run that has begun may continue
+//     concurrently with that item for up to a second.
 
-// runLongest is how long a run may keep its slot. Runs are claimed for a quarter of that, so this ends only those whose
-// calls have become slow. Like every call, those of a run also end before their lease does.
+// runLongest is how long a run may keep its slot. A run is sized to take a quarter of that, so this limit only ends
+// runs whose calls have become slow. Like every call, the calls of a run also end before their lease does.
 const runLongest = time.Second
 
-// runs are those of one claim. They don't change once a call has begun.
+// runs links the items of one claim into runs. It doesn't change once a call has begun.
 type runs struct {
-	next map[int64]*machine.Item // by the id of the item that it follows; nil if no item follows another
-	stop time.Time               // no run goes on after this
+	next map[int64]*machine.Item // each item's successor, by the item's id; nil if the claim has no runs
+	stop time.Time               // no run continues after this time
 }
 
-// firsts returns how many items of a claim follow no other. They come before the rest.
+// firsts returns how many items of a claim have no predecessor in a run. A claim returns those items first.
 func firsts(items []machine.Item) int {
 	return sort.Search(len(items), func(i int) bool { return items[i].Follows != 0 })
 }
 
-// linkRuns returns the items that follow no other, and the runs that they begin. It hands back what follows an item that
-// isn't among ready.
+// linkRuns returns the items that have no predecessor, and the runs that they begin. If an item's predecessor isn't in
+// ready, linkRuns hands the item back, with the rest of its run.
 func (s *sender) linkRuns(ready []machine.Item, now time.Time) (_ []machine.Item, r runs) {
 	n := firsts(ready)
 	if n == len(ready) {
@@ -63,7 +65,8 @@ func (s *sender) linkRuns(ready []machine.Item, now time.Time) (_ []machine.Item
 	return ready[:n], r
 }
 
-// withFollowers returns the batch of a call: items, and as many of those that follow them as the exporter keeps in order.
+// withFollowers returns the batch for a call: items, and as many of their successors as the exporter can keep in order
+// within one call.
 func (s *sender) withFollowers(items []machine.Item, r runs) []machine.Item {
 	if r.next == nil {
 		return items
@@ -79,7 +82,8 @@ func (s *sender) withFollowers(items []machine.Item, r runs) []machine.Item {
 
 // concludeRuns is conclude for a claim that has runs.
 func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome, r runs) (next []machine.Item) {
-	unbroken := make(map[int64]bool, len(items)) // it is accepted, like all before it
+	// unbroken has each item of this call: true if it was accepted, and so were all its predecessors.
+	unbroken := make(map[int64]bool, len(items))
 	for i := range items {
 		before, together := unbroken[items[i].Follows]
 		if together && !before {
@@ -114,8 +118,8 @@ func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome,
 
 const whyBroken = "an item before it in its line wasn't accepted"
 
-// excuse changes the outcome of an item that was in a batch behind one that has failed: its attempt doesn't count, and
-// it is due as soon as it is first in its line. If it may have arrived, its horizon runs.
+// excuse changes the outcome of an item whose predecessor in the same batch has failed. The item's attempt doesn't
+// count, and it is due as soon as it is first in its line. If it may have arrived, its horizon still begins.
 func excuse(it *machine.Item, o *exporter.Outcome) {
 	switch {
 	case o.Kind != exporter.Retry:
@@ -126,7 +130,7 @@ func excuse(it *machine.Item, o *exporter.Outcome) {
 	}
 }
 
-// appendBehind appends the items that come after it in its run.
+// appendBehind appends the given item's successors in its run to items.
 func (r runs) appendBehind(items []machine.Item, it *machine.Item) []machine.Item {
 	for it = r.next[it.ID]; it != nil; it = r.next[it.ID] {
 		items = append(items, *it)
@@ -134,14 +138,15 @@ func (r runs) appendBehind(items []machine.Item, it *machine.Item) []machine.Ite
 	return items
 }
 
-// handBackBehind undoes the claims of items whose turn in their runs hasn't come.
+// handBackBehind undoes the claims of items that were still waiting for their predecessors in a run.
 func (s *sender) handBackBehind(items []machine.Item, why string) {
 	if len(items) == 0 {
 		return
 	}
 	outcomes := make([]exporter.Outcome, len(items))
 	for i := range items {
-		// The next claim finds again what another copy of the database may have attempted.
+		// Also undo the attempt that the claim has recorded for another copy of the database, if any. The next claim
+		// records it again: see undoesClaim.
 		items[i].FirstAttempt, outcomes[i] = items[i].Untried, handedBack(0, why)
 	}
 	s.finish(items, outcomes)

@@ -11,16 +11,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// settler is the third part of a lane. It writes outcomes to the table, each under the token of its claim, and in as few
-// statements as possible. The files beside it have the queue, the statements of a batch, the record of attempts, and rows
-// that the database refuses.
+// settler is the third part of a lane. It settles items: it writes their outcomes to the table, each guarded by the
+// fencing token of its claim, in as few statements as possible. The other settler_*.go files cover its queue, the
+// statements of a batch, the record of attempts, and rows that the database refuses.
 //
-// One goroutine runs a settler. Other goroutines only reach outcomes, which has a lock.
+// One goroutine runs a settler. Other goroutines only use the field outcomes, which has its own lock.
 type settler struct {
 	*laneShared
 	outcomes settleQueue // those that wait to be written
 
-	sharedPause       time.Duration // see sharedPause
+	sharedPause       time.Duration // see the function sharedPause
 	reportsDuplicates bool          // see exporter.Recognising
 	attempts          attemptLog
 	tally             settleTally // of the current run
@@ -29,7 +29,7 @@ type settler struct {
 // settleTally says what became of the outcomes during one run of a settler.
 type settleTally struct {
 	written map[machine.State]int // by the state that the items moved to
-	givenUp int                   // items that a stop has left leased
+	givenUp int                   // items that were left leased at shutdown, with their outcomes unsaved
 }
 
 func newSettler(shared *laneShared, c LaneConfig) *settler {
@@ -54,12 +54,12 @@ func (s *settler) add(items []machine.Item, outcomes []exporter.Outcome) {
 // full reports whether so many outcomes wait that claims have to wait too.
 func (s *settler) full() bool { return s.outcomes.depth() >= 4*settleBound }
 
-// run writes outcomes until noMore is closed and all are written. If ctx ends first, the other items stay leased. awaited
-// says that the claims wait for settles.
+// run writes outcomes until noMore is closed and all are written. If ctx ends first, the remaining items stay leased.
+// awaited says that the caller waits for the outcomes to be saved, so they aren't delayed to form larger batches.
 func (s *settler) run(ctx context.Context, noMore <-chan struct{}, awaited bool) settleTally {
 	s.tally = settleTally{written: map[machine.State]int{}}
 	unwritten := s.refused.unwritten
-	var began time.Time // the latest settle
+	var began time.Time // when the latest settle began
 	ending := false
 	for {
 		select {
@@ -90,34 +90,35 @@ func (s *settler) run(ctx context.Context, noMore <-chan struct{}, awaited bool)
 	}
 }
 
-// These are the least times from one settle to the next, so that the outcomes of calls that end one after the other
-// share a commit. An outcome that comes after a quiet time is written at once.
+// These are the minimum intervals between settles, so that the outcomes of calls that end in quick succession share a
+// commit. An outcome that arrives after an idle period is written at once.
 const (
 	settlePause = 5 * time.Millisecond
-	// acceptPause is for a few accepted items, for which nothing waits. A settle costs the server as much as twenty
-	// more items in it.
+	// acceptPause applies while only a few accepted items wait, and nothing depends on them. It pays to wait: a
+	// settle's fixed cost on the server equals that of twenty items.
 	acceptPause = 100 * time.Millisecond
-	// linePause takes its place in an ordered lane, where another relay's items may wait without this one knowing.
+	// linePause replaces acceptPause in an ordered lane. It is shorter, since another relay may be waiting to send the
+	// next item, which this relay can't see.
 	linePause = 25 * time.Millisecond
 )
 
-// sharedPause is acceptPause for one of several relays in a process. Together they settle no more often than one would, as far
-// as a short delay allows.
+// sharedPause returns the pause that replaces acceptPause if a process runs several relays, one for each database.
+// Together they should settle no more often than a single relay would, but the delay is capped.
 func sharedPause(relays int, lease time.Duration) time.Duration {
 	return min(time.Duration(relays)*acceptPause, 500*time.Millisecond, lease/20)
 }
 
-// hurry says that an item waits in its line, so the outcomes of the calls in flight, and of the next claim, must not
-// linger. It never waits.
+// hurry tells the settler that an item waits for its predecessor to be settled. The outcomes of the calls in flight,
+// and of the next claim, are then written without delay. hurry never blocks.
 func (s *settler) hurry() { s.outcomes.hurry(time.Now().Add(linePause + 2*s.flow.Usual())) }
 
-// gather waits for further outcomes if the last settle has just begun. While items wait for others in their line, it
-// doesn't: the next one is due when this one is settled.
+// gather waits for more outcomes if the previous settle began only a moment ago, so that they share a statement. It
+// doesn't wait while items wait for their predecessors, since each becomes due only when its predecessor is settled.
 func (s *settler) gather(ctx context.Context, noMore <-chan struct{}, began time.Time, awaited bool) {
 	if s.order == machine.StopTheLine {
 		return
 	}
-	// woken waits until a time, and reports whether signal came first.
+	// woken waits until the given time, and reports whether signal came first.
 	woken := func(until time.Time, signal <-chan struct{}) bool {
 		pause := time.Until(until)
 		if pause <= 0 {
@@ -142,28 +143,28 @@ func (s *settler) gather(ctx context.Context, noMore <-chan struct{}, began time
 	}
 }
 
-// lingerUntil returns how long outcomes may linger after a settle that began at began.
+// lingerUntil returns until when outcomes may be delayed, given the time at which the previous settle began.
 func (s *settler) lingerUntil(began time.Time) time.Time {
 	if s.ordered() {
 		return began.Add(linePause)
 	}
 	until := began.Add(max(acceptPause, s.sharedPause))
 	if soon := time.Now().Add(acceptPause); s.sharedPause > acceptPause && soon.After(until) {
-		return soon // the other calls of its claim end about now
+		return soon // the other calls of the same claim are about to end, so wait for their outcomes too
 	}
 	return until
 }
 
-// lingers reports whether the outcomes that wait may do so for acceptPause. They may not if a crash would make their
-// items uncertain, or if the sieve waits for its turn.
+// lingers reports whether the queued outcomes may be delayed for acceptPause. They may not if one is urgent, if the
+// caller waits for them, if a crash would make their items uncertain, or if the sieve has outcomes to retry.
 func (s *settler) lingers(awaited bool) bool {
 	_, sifting := s.refused.unwritten.Size()
 	return !awaited && !s.limits.Once && !sifting && s.outcomes.linger()
 }
 
-// write settles a batch, with one statement for each kind of outcome, and returns the outcomes that are left because the
-// statements fail for some of their rows. It retries until the database responds, which is harmless thanks to the
-// fence.
+// write settles a batch, with one statement for each kind of outcome. It returns the outcomes that remain unsaved
+// because the database refuses some of their rows. It retries until the database responds. That is harmless, since the
+// fencing token keeps an outcome from being applied twice.
 func (s *settler) write(ctx context.Context, batch []settlement) (left []settlement) {
 	store, batch := s.ofThisHistory(batch)
 	if len(batch) == 0 {
@@ -197,8 +198,9 @@ func (s *settler) write(ctx context.Context, batch []settlement) (left []settlem
 	}
 }
 
-// ofThisHistory returns the store that settles, and the part of the batch that was claimed in its history. The others were
-// claimed in a history that the database has left. Here, their outdated claims could look current.
+// ofThisHistory returns the store with which to settle, and the outcomes whose items were claimed in that store's
+// history (timeline). It discards the others, which were claimed before a failover or a restore. The new timeline may
+// have issued their tokens again, so their outdated claims could look current.
 func (s *settler) ofThisHistory(batch []settlement) (*machine.Store, []settlement) {
 	store := s.withHorizon(s.home.Current())
 	foreign := func(one settlement) bool { return store == nil || one.item.History != store.Home().History }
@@ -210,8 +212,10 @@ func (s *settler) ofThisHistory(batch []settlement) (*machine.Store, []settlemen
 	return store, ours
 }
 
-// tryWrite writes a batch once. left are the outcomes that still wait, since their statement has failed with failure, or
-// has skipped them. err reports that settles don't work for any row. first reports that no try has failed before.
+// tryWrite makes one try at writing a batch. first says that no earlier try has failed.
+//
+// left has the outcomes that remain unsaved, because their statement failed or skipped them, and failure is the cause.
+// err is set instead if the problem isn't particular rows: no settle works at all.
 func (s *settler) tryWrite(ctx context.Context, store *machine.Store, batch []settlement, first bool, run runner) (left []settlement, failure, err error) {
 	changed, failure := s.writeBatch(ctx, byKind(batch, s.store.Policy()).told(s.reportsDuplicates), run)
 	if failure == nil && changed == len(batch) {
@@ -234,7 +238,8 @@ func (s *settler) tryWrite(ctx context.Context, store *machine.Store, batch []se
 		}
 	}
 	stale := len(batch) - changed - len(left)
-	if stale > 0 && (!first || failure != nil) { // a statement may have written outcomes although its reply was lost
+	// A statement whose reply was lost may have saved outcomes, which would look stale here. So ask the database.
+	if stale > 0 && (!first || failure != nil) {
 		stale = s.countOvertaken(ctx, store, batch)
 	}
 	if stale > 0 {
@@ -260,7 +265,8 @@ func (s *settler) writeBatch(ctx context.Context, batch *settleBatch, run runner
 	return changed, err
 }
 
-// countOvertaken returns how many items of a batch were claimed again. That is only a figure, so an error counts as none.
+// countOvertaken returns how many items of a batch were claimed again. The number is only for metrics and the log, so
+// after an error it is 0.
 func (s *settler) countOvertaken(ctx context.Context, store *machine.Store, batch []settlement) int {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
@@ -271,7 +277,8 @@ func (s *settler) countOvertaken(ctx context.Context, store *machine.Store, batc
 	return n
 }
 
-// endsOfRuns returns the settlements after which a line may be free. A run's items are settled in their order.
+// endsOfRuns returns the settlements that may unblock a waiting item: those without a successor in their run. The items
+// of a run are settled in order.
 func (s *settler) endsOfRuns(batch []settlement) (ends []settlement) {
 	if !s.ordered() {
 		return nil
@@ -296,11 +303,11 @@ func (s *settler) wakeSuccessors(ctx context.Context, batch []settlement) {
 		items[i] = batch[i].item
 	}
 	if s.due.WakeSuccessors(ctx, items) {
-		s.hurry() // others may wait behind these
+		s.hurry() // more items may wait behind the woken ones
 	}
 }
 
-// giveUp gives up outcomes when the time for a stop is over.
+// giveUp counts and logs outcomes that are still unsaved when the time allowed for the shutdown is over.
 func (s *settler) giveUp(items int, why error) {
 	if items == 0 {
 		return

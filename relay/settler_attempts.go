@@ -12,18 +12,19 @@ import (
 
 // This file records a lane's attempts.
 
-// lockedHistoryPause is how long a lane records nothing after it has waited in vain for weir.attempts. Otherwise every
-// settle would wait.
+// lockedHistoryPause is how long a lane records no attempts after a lock timeout on weir.attempts. Otherwise every
+// settle would wait for that lock.
 const lockedHistoryPause = time.Minute
 
 // attemptLog is how a settler records attempts in weir.attempts.
 type attemptLog struct {
 	keeps   machine.History
-	failing bool      // the relay's log has said so
+	failing bool      // recording fails, and that has been logged
 	resumes time.Time // when to try again, if the table was locked
 }
 
-// records reports whether the outcome gets a row. To hand an item back is no attempt, nor is a check that kept it back.
+// records reports whether the outcome gets a row in weir.attempts. An item that was handed back, or not sent because a
+// check failed, has had no attempt.
 func (a *attemptLog) records(s *settlement) bool {
 	switch {
 	case a.keeps == machine.NoAttempts:

@@ -13,7 +13,7 @@ import (
 // settleBatch is a batch of settlements, by the kind of their outcomes.
 type settleBatch struct {
 	accept     []machine.Acceptance
-	streamed   []bool // for each of accept
+	streamed   []bool // for each entry of accept: whether it took the provider's stream
 	retry      []machine.Postponement
 	doubt      []machine.Failure
 	reject     []machine.Failure
@@ -31,7 +31,8 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 			s.codes[item.ID] = o.Code
 		}
 		ref := item.Ref()
-		cause := machine.Cause{Code: o.Code, Detail: sanitize.Truncate(o.Detail, sanitize.MaxDetail)} // the attempt has the rest
+		// The row in weir.attempts has the full text.
+		cause := machine.Cause{Code: o.Code, Detail: sanitize.Truncate(o.Detail, sanitize.MaxDetail)}
 		switch o.Kind {
 		case exporter.Accepted:
 			s.accept = append(s.accept, machine.Acceptance{Ref: ref, ProviderRef: storable(o.Ref), Duplicate: o.Code == exporter.Duplicate})
@@ -53,14 +54,17 @@ func byKind(batch []settlement, policy machine.Policy) *settleBatch {
 	return s
 }
 
-// undoesClaim reports whether a retry that sent nothing also takes back the item's first attempt. After a failover, a claim
-// records the attempt that another copy of the database may have made. An item that waits on purpose gives that back, so
-// the provider's sums can still clear it after its horizon. Its next claim records the attempt again.
+// undoesClaim reports whether a retry that sent nothing also erases the record of the item's first attempt.
+//
+// After a failover, a claim records an attempt for an item that another copy of the database may have sent. If the item
+// then waits on purpose, that record is erased too. So if the wait outlasts the horizon, the provider's sums can still
+// show that the item is safe to send. Its next claim records the attempt again.
 func undoesClaim(item *machine.Item, o *exporter.Outcome) bool {
 	return item.FirstAttempt || item.Untried && o.Wait.Reason != ""
 }
 
-// told marks the accepted items that aren't duplicates as new, if the destination reports duplicates. A stream never does.
+// told sets Acceptance.New for each accepted item that the destination didn't call a duplicate, provided that the
+// destination reports duplicates. A provider's stream never does.
 func (s *settleBatch) told(recognises bool) *settleBatch {
 	for i := range s.accept {
 		s.accept[i].New = recognises && !s.streamed[i] && !s.accept[i].Duplicate
@@ -68,13 +72,14 @@ func (s *settleBatch) told(recognises bool) *settleBatch {
 	return s
 }
 
-// storable returns s without what Postgres refuses: one bad text would keep back all other outcomes.
+// storable removes NUL bytes from s and replaces invalid UTF-8. Postgres refuses both, and one bad text would fail the
+// statement for all other outcomes.
 func storable(s string) string {
 	return strings.ReplaceAll(strings.ToValidUTF8(s, "\uFFFD"), "\x00", "")
 }
 
-// run writes each kind with one statement, up to the first that fails. It calls tell with the items that it changed, by
-// their new state.
+// run writes each kind of outcome with one statement, and stops at the first error. It calls tell with the ids of the
+// changed items and their new state.
 func (s *settleBatch) run(ctx context.Context, run runner, tell func(machine.State, []int64)) error {
 	as := func(state machine.State) func([]int64) { return func(ids []int64) { tell(state, ids) } }
 	err := writeKind(ctx, run, (*machine.Store).Accept, s.accept, as(machine.Accepted))
@@ -113,7 +118,7 @@ func writeKind[T, R any](ctx context.Context, run runner, write func(*machine.St
 	return err
 }
 
-// runner runs a statement within some limits.
+// runner runs a statement under a timeout or a similar guard.
 type runner func(context.Context, func(context.Context, *machine.Store) error) error
 
 // claims returns the claims of a batch.

@@ -12,21 +12,21 @@ import (
 // settleBound is the largest number of items in one settle.
 const settleBound = 1000
 
-// settleEnough is the number of items that are worth a settle.
+// settleEnough is the number of queued outcomes at which a settle begins without waiting for more.
 const settleEnough = 64
 
 // settleQueue has the outcomes that wait to be written. Those that arrive during a settle form the next one.
 type settleQueue struct {
-	added chan struct{} // has a token if outcomes were added, unless they may linger
+	added chan struct{} // signalled when outcomes are added, unless they may be delayed
 
 	mu      sync.Mutex
 	waiting []settlement
-	taken   []settlement // the memory of what take returned last, to use again
+	taken   []settlement // the slice that take returned last, kept for reuse
 	writing int          // outcomes that are being written
 	since   time.Time    // when that began; zero if there are none
-	urgent  bool         // an outcome that waits isn't accepted or holds back a line, or there are enough
-	hurried time.Time    // until then, items are known to wait in their lines
-	quiet   bool         // from linger until take: only what is urgent wakes the writer
+	urgent  bool         // an outcome isn't an acceptance, or blocks an item, or settleEnough are queued
+	hurried time.Time    // until then, items are known to wait for their predecessors
+	quiet   bool         // set from linger until take: only urgent outcomes wake the settler
 }
 
 // add adds outcomes. It never waits.
@@ -47,13 +47,15 @@ func (q *settleQueue) add(items []machine.Item, outcomes []exporter.Outcome) {
 	}
 }
 
-// holdsLine reports whether another item is likely to be due once this one is settled. A run may have ended at its limit.
+// holdsLine reports whether another item is likely to become due once this one is settled. That includes the last item
+// of a run, since the run may have been cut off at its size limit.
 func holdsLine(it *machine.Item, hurried bool) bool {
 	inRun := it.Follows != 0
 	return !it.Followed && (inRun || hurried)
 }
 
-// hurry makes the outcomes that wait urgent, and until a time also those that may hold back a line.
+// hurry marks the queued outcomes as urgent. Until the given time, new outcomes that may block another item are urgent
+// too.
 func (q *settleQueue) hurry(until time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -71,7 +73,8 @@ func (q *settleQueue) signal() {
 	}
 }
 
-// linger reports whether nothing is urgent. The caller must call take before it waits for any other outcome.
+// linger reports whether the queued outcomes may be delayed, because none is urgent. From then until the next take,
+// only urgent outcomes signal added. So the caller must call take before it waits for any other outcome.
 func (q *settleQueue) linger() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -79,7 +82,7 @@ func (q *settleQueue) linger() bool {
 	return !q.urgent
 }
 
-// take removes and returns the outcomes to write next. It overwrites those that it returned before.
+// take removes and returns the outcomes to write next. It reuses the slice that it returned before.
 func (q *settleQueue) take() []settlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()

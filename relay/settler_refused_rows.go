@@ -11,9 +11,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// This file writes the outcomes that are in the sieve (see refusedRows).
+// This file retries the outcomes that the database has refused, which wait in the sieve (see refusedRows).
 
-// unwrittenMost is how many outcomes the database may refuse before the lane stops: it keeps them in memory.
+// unwrittenMost is how many outcomes the database may refuse before the lane stops claiming. The limit is needed
+// because they are kept in memory.
 const unwrittenMost = 50_000
 
 // keepsTooMany reports whether the database refuses so many outcomes that the lane may claim no more.
@@ -22,7 +23,7 @@ func (s *settler) keepsTooMany() bool {
 	return unwritten >= unwrittenMost
 }
 
-// writeNextPart settles a part of the sieve, and reports whether one was due.
+// writeNextPart retries the next group of outcomes from the sieve, and reports whether one was due.
 func (s *settler) writeNextPart(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
@@ -39,7 +40,8 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 	s.observers.emit(settleEnded{batch: part.Rows, waiting: left, began: began})
 	if len(left) < len(part.Rows) {
 		for _, one := range part.Rows {
-			if !unwritten.Holds(one.item.ID) { // claims have dropped its wakes meanwhile
+			// While the item was in the sieve, claims discarded its wakes.
+			if !unwritten.Holds(one.item.ID) {
 				s.due.Wake(one.item.ID)
 			}
 		}
@@ -56,7 +58,7 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 	return true
 }
 
-// tryPart writes a part of the sieve once, and returns the outcomes that still wait, and why.
+// tryPart makes one try at writing a group of outcomes from the sieve. It returns those that remain unsaved, and why.
 func (s *settler) tryPart(ctx context.Context, store *machine.Store, batch []settlement, patience stuckrows.Patience) (left []settlement, failure error) {
 	if len(batch) == 0 {
 		return nil, nil
@@ -76,7 +78,7 @@ func (s *settler) renewLeases(ctx context.Context, store *machine.Store, refused
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	patience := stuckrows.Patience{Statement: sieve.PartTimeout, Lock: sieve.LockTimeout}
-	// If this is refused too, so is most likely another relay's claim.
+	// Ignore errors: if the database refuses this update too, it will most likely refuse another relay's claim as well.
 	_ = store.Try(ctx, patience.Statement, patience.Lock, func(inTransaction *machine.Store) error {
 		return inTransaction.Renew(ctx, claims(refused), s.store.Policy().Lease+2*sieve.LongestPause)
 	})

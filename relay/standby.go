@@ -14,9 +14,10 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// This file joins a lane to package standby, which lets one relay at a time send to an account.
+// This file connects a lane to package standby, which elects one relay at a time to send to an account. The other
+// relays stand by.
 
-// newTurn returns nil unless the lane's exporter is exclusive.
+// newTurn returns the lane's part in that election, or nil if the exporter allows several relays to send at once.
 func (l *lane) newTurn(e exporter.Exporter) *standby.Turn {
 	if exclusive, ok := e.(exporter.Exclusive); !ok || !exclusive.Exclusive() {
 		return nil
@@ -28,7 +29,7 @@ func (l *lane) newTurn(e exporter.Exporter) *standby.Turn {
 	return standby.New(c)
 }
 
-// standbyLane is a lane as a standby.Lane.
+// standbyLane adapts a lane to standby.Lane.
 type standbyLane struct{ *lane }
 
 func (l standbyLane) Busy() bool {
@@ -41,7 +42,8 @@ func (l standbyLane) Busy() bool {
 func (l standbyLane) Failing() (failing bool, succeeded time.Time) {
 	_, calls := l.flow.Held()
 	paused, _ := l.flow.Paused(time.Now())
-	locked := paused != "" && paused != schedule.RateLimited // a limit is the same for any relay
+	// A rate limit doesn't count as failing, since it would be the same for any relay.
+	locked := paused != "" && paused != schedule.RateLimited
 	return calls > 0 || locked || l.flow.MayBeDown(), l.flow.Succeeded()
 }
 
@@ -73,21 +75,23 @@ func (l standbyLane) CheckOverflow(ctx context.Context) bool {
 
 func (l standbyLane) Streaming() bool { return l.dueLanes.Streaming() }
 
-// TurnChanged wakes the claimer. A new sender doesn't go by the failures of its last turn.
+// TurnChanged wakes the claimer when this relay begins or ceases to be the sender. It also ends any backoff, since
+// failures from an earlier time as the sender are outdated.
 func (l standbyLane) TurnChanged() {
 	l.due.Sweep(due.RelaysChanged)
 	l.flow.RetryNow()
 }
 
-// standBy waits while another relay sends the lane, or until ctx ends. It drops what it hears of items, since a sweep will
-// find those that are left.
+// standBy waits while another relay sends the lane, or until ctx ends. It discards wakes meanwhile, since a sweep
+// afterwards finds the items that are left.
 func (c *claimer) standBy(ctx context.Context) {
 	if offer := c.turn.Offer(); offer != nil && offer.Unable && c.calls != nil {
-		c.cancelCalls() // they would keep their items until they time out
+		c.cancelCalls() // otherwise the calls would keep their items until they time out
 	}
 	for c.turn.StandsBy() && ctx.Err() == nil {
 		c.standAside()
-		if store := c.home.Current(); store != nil { // the sender may have changed in a failover
+		// The role may have passed to another relay during a failover, which can leave this relay with lost claims.
+		if store := c.home.Current(); store != nil {
 			if err := c.freeLostClaims(ctx, store); err != nil {
 				c.log.Debug("the items of a lost claim still wait", "error", err)
 			}
@@ -104,7 +108,7 @@ func (c *claimer) standBy(ctx context.Context) {
 	c.due.Sweep(due.RelaysChanged)
 }
 
-// standbyPause lets the wakes of a standby that reads the WAL gather.
+// standbyPause lets wakes accumulate in a standby that reads the WAL, so that it discards them in batches.
 const standbyPause = 20 * time.Millisecond
 
 // StandsBy reports whether the relay leaves a lane to another one for now. It is safe for concurrent use.

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// Status is a copy of a relay's state.
+// Status is a snapshot of a relay's state.
 type Status struct {
 	Owner string     `json:"owner"`
 	Home  HomeStatus `json:"home"`
@@ -20,12 +20,12 @@ type Status struct {
 	StartedAt time.Time `json:"-"`
 	// Stream is nil if the relay only polls.
 	Stream *replication.Status `json:"stream,omitempty"`
-	// Checkpoint is nil until this relay has streamed.
+	// Checkpoint is nil until this relay has read the WAL.
 	Checkpoint *checkpoint.Checkpoint `json:"checkpoint,omitempty"`
 	Lanes      []LaneStatus           `json:"lanes"`
-	// Halves has the numbers of items that lack one of their two rows.
+	// Halves counts the items that lack their row in either weir.outbox or weir.deliveries.
 	Halves HalvesStatus `json:"incomplete_items"`
-	// Forgotten are slots that relays have created under other names, and that nobody reads.
+	// Forgotten are replication slots that relays have created under other names, and that nobody reads.
 	Forgotten []checkpoint.ForgottenSlot `json:"forgotten_slots"`
 	// Relays are the other relays on the database, and Unserved up to 100 lanes that have open items and no relay. Both
 	// are null if that is unknown, since the database doesn't respond.
@@ -35,7 +35,7 @@ type Status struct {
 	Troubles []Trouble `json:"troubles"`
 }
 
-// LaneStatus is a copy of a lane's state.
+// LaneStatus is a snapshot of a lane's state.
 type LaneStatus struct {
 	Name      string        `json:"name"`
 	Order     machine.Order `json:"order"`
@@ -46,28 +46,32 @@ type LaneStatus struct {
 	Later     int           `json:"timers"`               // not due yet
 	Sweeping  bool          `json:"sweep_pending"`        // a sweep of the table is pending
 	Paused    string        `json:"paused"`               // why it doesn't claim; "" if it does
-	NextProbe *time.Time    `json:"next_probe,omitempty"` // while paused: when one item may pass
-	HaltedBy  int64         `json:"halted_by,omitempty"`  // the item for which a stopped line waits: it needs a person
+	NextProbe *time.Time    `json:"next_probe,omitempty"` // while paused: when the next probe may be sent
+	HaltedBy  int64         `json:"halted_by,omitempty"`  // with stop_the_line: the parked item that blocks the lane
 	StandsBy  bool          `json:"stands_by,omitempty"`  // another relay sends the lane for now
-	// Overflows reports that items which would wait take the provider's stream. StreamFailure is why they last couldn't, or "".
+	// Overflows reports that items which would wait for a single call are sent by the provider's stream instead.
+	// StreamFailure is the latest reason why they couldn't be, or "".
 	Overflows     bool   `json:"overflows,omitempty"`
 	StreamFailure string `json:"stream_failure,omitempty"`
 	PaceStatus
-	// Isolated is the number of keys for which the provider fails, and Longest those for which it has failed longest.
+	// Isolated is the number of keys for which the provider keeps failing, so that their items are retried apart from
+	// the others. Longest lists those that have failed longest.
 	Isolated int           `json:"isolated_keys"`
 	Longest  []IsolatedKey `json:"isolated_longest,omitempty"`
-	// Elsewhere is how many items the provider had before any relay here sent them: another database has the same identities.
+	// Elsewhere is how many items the provider had before any relay of this database sent them. That means that another
+	// database has items with the same identities.
 	Elsewhere int64 `json:"sent_elsewhere"`
-	// OldItems is why the lane can't ask the provider about its old items, and what to do, or "".
+	// OldItems says why the lane can't check its old items (see machine.Age) against the provider's sums, and what to
+	// do, or is "".
 	OldItems string `json:"old_items,omitempty"`
-	// OldestSeconds is how long the oldest event has waited, as an open item or before that, or 0 if none waits.
-	// Attention is how many items wait for a person, by state.
-	// Both come from the last check of the database, and are absent if it failed.
+	// OldestSeconds is how long the oldest event has waited, as an open item or in a source such as an outbox table, or
+	// 0 if none waits. Attention is how many items wait for an operator, by state. Both come from the last health check
+	// of the database, and are absent if it failed.
 	OldestSeconds *float64                `json:"oldest_open_age_seconds,omitempty"`
 	Attention     map[machine.State]int64 `json:"attention,omitempty"`
 	// Bills reports that the lane's items are billed.
 	Bills bool `json:"-"`
-	// OpenFrom is an id below which that check has found no open item, or 0.
+	// OpenFrom is an id below which the last health check found no open item, or 0.
 	OpenFrom int64 `json:"-"`
 	// Progress is when the lane last claimed, delivered or settled items, or found nothing to do.
 	Progress time.Time `json:"progress"`
@@ -109,7 +113,8 @@ func (r *Relay) Relays() []Peer {
 	return append([]Peer{r.peers.Self()}, others...)
 }
 
-// Position returns how far the server has written its log, as the stream knows it, or 0 while the relay isn't streaming.
+// Position returns the end of the server's WAL, as last reported by replication, or 0 while the relay isn't reading the
+// WAL.
 func (r *Relay) Position() uint64 {
 	if r.stream == nil {
 		return 0
@@ -145,7 +150,9 @@ func (l *lane) status() LaneStatus {
 		age := max(seen.lag, seen.inSource).Seconds()
 		s.OldestSeconds, s.Attention = &age, seen.attention
 		s.OpenFrom = seen.first
-		if seen.halts != 0 { // before any other pause: that would end with a probe, for which there is no item
+		// A halt takes precedence over the circuit breaker's pause, which would promise a probe for which there is no
+		// item.
+		if seen.halts != 0 {
 			s.Paused, s.HaltedBy, s.NextProbe = Halted, seen.halts, nil
 		}
 	}
@@ -156,10 +163,11 @@ func (l *lane) status() LaneStatus {
 	return s
 }
 
-// Halted is the reason for which a lane with machine.StopTheLine is paused while an item of its line needs a person.
+// Halted is the value of LaneStatus.Paused while a lane with machine.StopTheLine is blocked by an item that waits for
+// an operator.
 const Halted = "halted"
 
-// Standstill returns why the lane sends nothing and what to do, or "" if it does.
+// Standstill returns why the lane sends nothing and what to do, or "" if the lane is sending.
 func (s *LaneStatus) Standstill() string {
 	switch {
 	case s.HaltedBy != 0:
@@ -174,8 +182,8 @@ func (s *LaneStatus) Standstill() string {
 	return "can't send: " + s.Paused
 }
 
-// progressed returns when the lane last made progress. While outcomes are being written, it returns at most the time
-// when that began.
+// progressed returns when the lane last made progress. While outcomes are being written, it returns no later time than
+// the start of that write, so that a hanging write shows even if claims go on.
 func (l *lane) progressed() time.Time {
 	at := l.progress.advanced.get()
 	if since := l.settler.outcomes.writingSince(); !since.IsZero() && since.Before(at) {
@@ -187,15 +195,15 @@ func (l *lane) progressed() time.Time {
 // stuckAfter is how long a lane with work may make no progress before the relay is unhealthy.
 const stuckAfter = time.Minute
 
-// Stuck reports whether the lane has work, and has got nowhere for long. A call may take until its timeout, after
-// waiting as long for another one.
+// Stuck reports whether the lane has work, but has made no progress for a long time. It allows for the exporter's
+// timeout, since a healthy call may take that long.
 func (s *LaneStatus) Stuck(now time.Time) bool {
 	busy := s.Unsettled > 0 || s.Paused == "" && (s.Ready > 0 || s.Sweeping || s.Held > 0)
 	return busy && now.Sub(s.Progress) > stuckAfter+s.Limits.Timeout
 }
 
-// Health returns an error if the relay makes no progress: what keeps it from sending, or the first lane that has work
-// and gets nowhere. A lane that is idle, or paused because of its provider, is healthy.
+// Health returns an error if the relay makes no progress. The error names what keeps the relay from sending, or else
+// the first lane that is stuck. A lane that is idle, or paused because of its provider, is healthy.
 func (r *Relay) Health() error {
 	if s := r.home.Latest(); s.Away {
 		return fmt.Errorf("nothing is sent: %v", s)
@@ -227,7 +235,7 @@ func (r *Relay) Ready() error {
 	return nil
 }
 
-// worked returns a function that reports whether any lane has sent items since its last call.
+// worked returns a function that reports whether any lane has sent items since the function was last called.
 func (r *Relay) worked() func() bool {
 	var last time.Time
 	return func() bool {

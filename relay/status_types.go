@@ -9,17 +9,17 @@ import (
 // SeenAt, and its Lanes by name.
 type Peer = home.Relay
 
-// PeerLane is what a Peer sends in a lane. Its Waits is why the lane's items wait, or "".
+// PeerLane describes one lane of a Peer. Its field Waits says why the lane's items wait, or is "".
 type PeerLane = home.Lane
 
-// HomeKind says in a word which copy of its database a relay has found.
+// HomeKind classifies the copy of its database that a relay is connected to.
 type HomeKind = home.Kind
 
 // IsolatedKey is a Key for which the destination keeps failing. It has the number of Failures, the time Since which they
 // occur, the time of the next Probe, and the latest Code and Detail.
 type IsolatedKey = schedule.Isolated
 
-// PeerTurn is a Peer's offer to be the one that sends a lane: the one with the highest Term does.
+// PeerTurn is a Peer's bid to be the only relay that sends a lane. The bid with the highest Term wins.
 type PeerTurn = home.Turn
 
 // PeerTakeover tells other relays how to take over a lane's items after a Peer has died.

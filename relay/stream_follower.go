@@ -8,14 +8,14 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// follower passes everything from the stream on to the counter, and then to the lanes. Only the counter needs Commit
-// and Idle.
+// follower passes each replication message to the checkpoint's counter, and then to the lanes. Commit and Idle go only
+// to the counter.
 type follower struct {
 	*checkpoint.Counter
 	due *due.Lanes
 }
 
-// WrittenAt tells the stream how old the log is from which it resumes.
+// WrittenAt returns when the checkpoint was saved, which tells replication how old the WAL is from which it resumes.
 func (f follower) WrittenAt() time.Time {
 	saved, _ := f.Checkpoint()
 	return saved.WrittenAt

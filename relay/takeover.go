@@ -32,20 +32,21 @@ func newTakeoverWatch(r *Relay) *takeover.Watch {
 	}
 }
 
-// leaseMargin is how much longer than this relay's lease that of another relay may be.
+// leaseMargin is how much longer than this relay's leases another relay's leases are assumed to be, at most.
 const leaseMargin = 10 * time.Minute
 
-// hasItems reports whether the lane has claimed items, or knows of some that are due or may be leased. A timer that fires
-// later than any lease ends is that of a retry, which no dead relay delays.
+// hasItems reports whether the lane has claimed items, or knows of items that are due or that another relay may have
+// leased. It ignores timers that fire after any lease would have ended: those are for retries, which a dead relay can't
+// delay.
 func (l *lane) hasItems() bool {
 	held, _ := l.flow.Held()
 	leasesEnd := time.Now().Add(l.store.Policy().Lease + leaseMargin)
 	return held > 0 || l.turn.Watches() || l.due.DueBefore(leasesEnd) || l.due.State().Paging
 }
 
-// takeoverDelay returns how long the lane's items wait after their leases were found to be lost. With "repeat: false"
-// they become uncertain then, and the next in their lines are sent. So a call that may still be in flight gets the time
-// to end first.
+// takeoverDelay returns how long the lane's items wait after their leases were found to be lost. With "repeat: false",
+// such an item becomes uncertain when it is claimed again, and its successor is sent. The delay lets a call that may
+// still be in flight end first.
 func (l *laneShared) takeoverDelay() time.Duration {
 	if l.limits.Once {
 		return l.limits.Timeout

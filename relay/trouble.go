@@ -15,24 +15,24 @@ import (
 // Step is a part of the relay's work that can fail for a long time.
 type Step string
 
-// The steps. While one of the first nine fails, items wait.
+// The steps. Each comment says what holds while the step works. While one of the first nine fails, items wait.
 const (
 	StepCommit     Step = "commit"     // commits finish, also on synchronous standbys
 	StepClaim      Step = "claim"      // a lane claims items that were woken
 	StepSweep      Step = "sweep"      // a lane sweeps the table for due items
 	StepDue        Step = "due"        // claims get the items that are due
 	StepSettle     Step = "settle"     // a lane writes outcomes
-	StepPlace      Step = "place"      // no other relay sends the lane's usage to another place
+	StepPlace      Step = "place"      // no other relay sends the lane to a different destination
 	StepLook       Step = "look"       // the relay can read and claim items
-	StepHome       Step = "home"       // the relay knows the database's history
+	StepHome       Step = "home"       // the relay knows which copy of the database it is connected to
 	StepStage      Step = "stage"      // new items get their row in weir.deliveries
-	StepStream     Step = "stream"     // the leading relay reads the log; otherwise it polls
-	StepCheckpoint Step = "checkpoint" // the leading relay writes its checkpoint; otherwise the server keeps its log
+	StepStream     Step = "stream"     // one relay reads the WAL; otherwise it polls
+	StepCheckpoint Step = "checkpoint" // that relay writes its checkpoint; otherwise the server keeps WAL
 	StepRelays     Step = "relays"     // the relay reports to the others that it is alive
 	StepSchema     Step = "schema"     // the schema is complete
 	StepClock      Step = "clock"      // the database's clock agrees with the provider's
 	StepAttend     Step = "attend"     // weir.home records when a relay last worked here
-	StepRow        Step = "row"        // the database takes a lane's change to each item; otherwise only those items wait
+	StepRow        Step = "row"        // the database refuses no single item's update; only such items wait
 )
 
 // Steps lists the steps.
@@ -47,7 +47,7 @@ var stepWork = map[Step]string{
 	StepClock: "checking the clock", StepAttend: "recording that a relay works here", StepRow: "updating some items",
 }
 
-// Work says in words what the step does, and names it.
+// Work returns a description of the step for messages, including its name.
 func (s Step) Work() string { return fmt.Sprintf("%s (step %s)", stepWork[s], string(s)) }
 
 // blocks reports whether items wait while the step fails.
@@ -58,7 +58,7 @@ func (s Step) blocks() bool {
 // Blocks reports whether items wait because of the trouble.
 func (t Trouble) Blocks() bool { return t.Step.blocks() }
 
-// Lasts reports whether the step has failed for so long that it is more than a connection which was cut once.
+// Lasts reports whether the step has failed for too long to be explained by a single dropped connection.
 func (t Trouble) Lasts(now time.Time) bool { return now.Sub(t.Since) > troubledAfter }
 
 // ofLane reports whether the step belongs to a single lane.
@@ -74,9 +74,9 @@ type Trouble struct {
 	Error string    `json:"error"` // with DETAIL and HINT
 	Fix   string    `json:"fix,omitempty"`
 
-	err    error     // the latest failure
-	last   time.Time // of the latest failure; while one step fails, others may not be tried
-	worked bool      // it has worked since, but commits don't finish
+	err    error     // the latest error
+	last   time.Time // when the step last failed; while one step fails, others may not be tried
+	worked bool      // the step has succeeded since, but that is unproven while commits hang
 }
 
 func (t Trouble) String() string {
@@ -118,10 +118,10 @@ type troubles struct {
 	mu   sync.Mutex
 	open map[place]Trouble
 	said map[string]time.Time // when a kind of failure was last logged
-	last map[string]Trouble   // by lane: the latest statement that failed, even if its step has worked since
+	last map[string]Trouble   // by lane: the latest failed statement, even if its step has worked since
 }
 
-// place is where a step fails.
+// place identifies a step of one lane, or of the whole relay if lane is "".
 type place struct {
 	lane string
 	step Step
@@ -142,11 +142,13 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	if t.open == nil {
 		t.open, t.said, t.last = map[place]Trouble{}, map[string]time.Time{}, map[string]Trouble{}
 	}
-	if slices.Contains([]Step{StepClaim, StepSweep, StepSettle, StepLook, StepHome}, step) { // a statement has failed
+	// These steps fail with the error of a statement, which the method cause can cite later.
+	if slices.Contains([]Step{StepClaim, StepSweep, StepSettle, StepLook, StepHome}, step) {
 		t.last[lane] = trouble
 	}
 	t.open[at] = trouble
-	if waits, ok := t.open[place{lane, StepClaim}]; ok && step == StepSweep { // no claim is tried before a sweep works
+	// No claim is tried until a sweep works, so keep the claim's trouble up to date with the sweep's error.
+	if waits, ok := t.open[place{lane, StepClaim}]; ok && step == StepSweep {
 		waits.Error, waits.Fix, waits.last = trouble.Error, trouble.Fix, now
 		t.open[place{lane, StepClaim}] = waits
 	}
@@ -154,21 +156,22 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	if kind == "" {
 		kind = fmt.Sprint(at)
 	}
-	// The same cause may have failed another step a little earlier.
+	// Don't log again if the same cause was logged a little earlier, for another step.
 	last := t.said[kind]
 	toldOfThis := last.After(trouble.Since.Add(-troubledAfter))
 	if toldOfThis || now.Sub(last) < sayAgain {
 		log.Debug(what, "step", step, "error", err)
 		return
 	}
-	if len(t.said) > 1000 { // messages may differ each time
+	if len(t.said) > 1000 { // bound the map, since messages may differ each time
 		clear(t.said)
 	}
 	t.said[kind] = now
 	log.Error(what, append([]any{"step", step, "error", err, "retrying", true, "problem", "trouble"}, pgerr.Attrs(err)...)...)
 }
 
-// works records that a step works. While commits don't finish, that proves little, since the step may only have read.
+// works records that a step has succeeded. While commits hang, its trouble stays open, since the step may only have
+// read.
 func (t *troubles) works(log *slog.Logger, lane string, step Step) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,7 +191,7 @@ func (t *troubles) works(log *slog.Logger, lane string, step Step) {
 	}
 	for _, other := range t.open {
 		if kind := pgerr.Kind(known.err); kind != "" && kind == pgerr.Kind(other.err) {
-			return // one line has told of both, and one tells of their end
+			return // the two troubles shared one log message, so log only the end of the last
 		}
 	}
 	if lasted := time.Since(known.Since); lasted > time.Second {
@@ -219,7 +222,7 @@ func (t *troubles) of(lane string, step Step) (Trouble, bool) {
 	return trouble, ok
 }
 
-// errPassedOver is what is left to explain overdue items when no statement fails.
+// errPassedOver is the presumed cause when items are overdue although no statement fails.
 var errPassedOver error = passedOverError{}
 
 type passedOverError struct{}
@@ -232,8 +235,8 @@ func (passedOverError) Fix() string {
 	return "end that session, or drop that trigger: weir doctor looks for both"
 }
 
-// cause returns why the due items of a lane wait. An error that the database has returned lately, such as a full disk,
-// is evidence, and so comes before a guess.
+// cause returns why the due items of a lane wait. It prefers an error that the database has returned no longer ago than
+// the duration lately, such as a full disk, to the guess errPassedOver.
 func (t *troubles) cause(lane string, lately time.Duration) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,8 +12,9 @@ import (
 
 // This file finds sources of items that an embedded relay doesn't read, such as outbox tables, and logs them.
 
-// unreadSources tells a program that embeds a relay of rows that only weir run turns into items. That command may be
-// running elsewhere, so each source gets one notice, and a warning only when nobody reads it.
+// unreadSources warns a program that embeds a relay about sources whose rows only weir run turns into items. That
+// command may be running elsewhere, so each source is logged once as information, and as a warning only when nobody
+// reads it.
 type unreadSources struct {
 	Log   *slog.Logger
 	Every time.Duration // the least time between two checks
@@ -26,9 +27,9 @@ type unreadSources struct {
 	stalled map[string]bool // by source, as last seen
 }
 
-// unreadSourcesSQL selects the sources, and whether each has stalled. weir run visits a subscription every minute, but
-// moves a cursor of usage only if there are new rows. Each kind has its own statement, since a role may lack the
-// privileges for some.
+// unreadSourcesSQL selects the sources, and whether each has stalled. weir run updates a table subscription every
+// minute, but advances the cursor of raw usage only if there are new rows. Each kind of source has its own statement,
+// since the role may lack the privileges for some.
 var unreadSourcesSQL = []string{
 	`SELECT 'subscription ' || name, cut_at < now() - interval '5 minutes' FROM weir.subscriptions`,
 	`SELECT 'outbox table ' || relation, moved_at < now() - interval '5 minutes' FROM weir.outbox_tables`,
@@ -40,7 +41,7 @@ var unreadSourcesSQL = []string{
 	  WHERE c.source = 'usage'`,
 }
 
-// newUnreadSources returns the sources of a database. Unless the relay is embedded, they are never checked.
+// newUnreadSources returns the checker for a database's sources. Unless the relay is embedded, it does nothing.
 func newUnreadSources(db fetch.DB, log *slog.Logger, embedded bool) *unreadSources {
 	return &unreadSources{Log: log, Every: time.Minute, db: db, embedded: embedded, stalled: map[string]bool{}}
 }

@@ -13,7 +13,8 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// await waits until a time, a signal on either channel, or the end of ctx. The zero time and a nil channel never come.
+// await waits until the given time, a signal on either channel, or the end of ctx. It ignores a zero time and a nil
+// channel.
 func await(ctx context.Context, until time.Time, one, other <-chan struct{}) {
 	var fires <-chan time.Time
 	if !until.IsZero() {
@@ -29,7 +30,7 @@ func await(ctx context.Context, until time.Time, one, other <-chan struct{}) {
 	}
 }
 
-// signal gives a channel its one token, unless it has it.
+// signal sends on a channel of capacity 1, unless a signal is already pending. It never blocks.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -37,7 +38,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// drainSignal takes a channel's token, if it has one.
+// drainSignal removes a channel's pending signal, if there is one.
 func drainSignal(c <-chan struct{}) {
 	select {
 	case <-c:

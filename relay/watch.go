@@ -17,9 +17,9 @@ import (
 	"github.com/weir-relay/weir/replication"
 )
 
-// This file checks at short intervals whether items wait that the relay should have sent.
+// This file has the relay's periodic health check, which finds out whether items wait that the relay should have sent.
 
-// checkEvery returns the time between two checks, which is the stream's status interval.
+// checkEvery returns the time between two health checks, which is the status interval of replication.
 func (r *Relay) checkEvery() time.Duration {
 	if r.config.Replication != nil && r.config.Replication.StatusInterval > 0 {
 		return r.config.Replication.StatusInterval
@@ -27,22 +27,23 @@ func (r *Relay) checkEvery() time.Duration {
 	return 10 * time.Second
 }
 
-// peopleEvery is how many checks there are for each one of what only people change: privileges, slots, and rows
-// that lack their other half.
+// peopleEvery is the number of health checks from one run of the setup checks to the next. Those cover what only a
+// person changes: privileges, replication slots, and items that lack one of their two rows.
 const peopleEvery = 3
 
-// schemaEvery is the same for the schema, whose check costs as much as all else that an idle relay does in half a minute.
+// schemaEvery is the least number of health checks from one check of the schema to the next. That check costs as much
+// as everything else that an idle relay does in half a minute.
 const schemaEvery = 12
 
-// Those checks are dear. So that a short interval doesn't take the database from the lanes, they rest for peopleRest
-// times as long as they took, up to peopleRestMost.
+// The setup checks are expensive. With a short interval, they could crowd out the lanes' statements. So after each run
+// they rest for peopleRest times as long as they took, up to peopleRestMost.
 const (
 	peopleRest     = 10
 	peopleRestMost = 3 * time.Second
 )
 
-// watch checks regularly which items wait, and whether the relay could claim: an idle relay would find out only with
-// the next item.
+// watch returns the job that regularly checks which items wait, and whether the relay could claim. Without it, an idle
+// relay would notice a problem only when the next item arrives.
 func (r *Relay) watch() job.Job {
 	w := newWatcher(r)
 	return job.Job{
@@ -54,13 +55,13 @@ func (r *Relay) watch() job.Job {
 	}
 }
 
-// watcher is what one check leaves for the next.
+// watcher has the state that is kept from one health check to the next.
 type watcher struct {
 	*Relay
 	every    time.Duration
 	checks   int
-	began    time.Time // the latest check
-	rested   time.Time // from then on the dear checks may run again
+	began    time.Time // when the latest check began
+	rested   time.Time // earliest time for the next setup checks
 	schemaAt time.Time // when the schema was last compared
 	halfSent takeover.HalfSent
 	clock    presence.Clock
@@ -70,7 +71,8 @@ func newWatcher(r *Relay) *watcher {
 	return &watcher{Relay: r, every: r.checkEvery(), halfSent: takeover.HalfSent{DB: r.config.Pool, Log: r.log}}
 }
 
-// check makes the checks that are due, whose failures are troubles. It returns the result of the audit of items.
+// check makes the checks that are due, and reports their failures as troubles. It returns only the result of the audit
+// of items.
 func (w *watcher) check(ctx context.Context) error {
 	w.began = time.Now()
 	people := w.checks%peopleEvery == 0 && w.began.After(w.rested)
@@ -115,7 +117,7 @@ func (w *watcher) check(ctx context.Context) error {
 	return audit
 }
 
-// supervise reports troubles of the stream that don't end it. The others are follow's.
+// supervise reports the replication problems that don't make Stream.Run return. Relay.follow reports those that do.
 func (r *Relay) supervise() {
 	if r.stream == nil {
 		return
@@ -133,7 +135,8 @@ func (r *Relay) supervise() {
 	}
 }
 
-// laneCheck describes the waiting items of a lane, as of the last check of the database. It is valid until until.
+// laneCheck describes the waiting items of a lane, as of the last health check. It expires at the time in the field
+// until.
 type laneCheck struct {
 	until     time.Time
 	first     int64                   // see LaneStatus.OpenFrom
@@ -141,7 +144,7 @@ type laneCheck struct {
 	lag       time.Duration           // the same, without the items that wait on purpose
 	inSource  time.Duration           // age of the oldest event that isn't an item yet
 	attention map[machine.State]int64 // items that wait for a person
-	halts     int64                   // the item behind which a stopped line waits, or 0
+	halts     int64                   // with stop_the_line: the item that blocks the lane, or 0
 }
 
 // checked returns the last check, or nil if there is no valid one.
@@ -162,7 +165,8 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	for i, l := range r.lanes {
 		names[i] = l.name
 	}
-	inSource := r.sourceLag(ctx) // first, so that a row that is moved meanwhile is seen as an item
+	// Read the sources first, so that a row that becomes an item meanwhile is seen by the survey.
+	inSource := r.sourceLag(ctx)
 	asked := time.Now()
 	seen, err := r.store.Survey(ctx, names)
 	if err != nil {
@@ -175,8 +179,9 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	r.commits(ctx, seen)
 	if try || r.trouble.fails("", StepLook) {
 		for _, l := range r.lanes {
-			// A claim of no items fails if the role may not claim. It takes the connection that the next item will
-			// get, which then has the plan. With several databases, that is the only one.
+			// A claim of no items fails if the role lacks the privileges to claim. It also caches the statement's plan
+			// on the connection that the next real claim will use. With several databases, that is the one shared
+			// connection.
 			claiming := connect.Patient(ctx, r.config.ties().Databases > 1)
 			if _, err := r.store.Claim(claiming, l.claimant(), []int64{}); err != nil {
 				return err
@@ -208,8 +213,8 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 	return nil
 }
 
-// itemLag returns the age of a lane's oldest open item that doesn't wait on purpose. If that can't be read in a part of
-// the check's time, all items count.
+// itemLag returns the age of a lane's oldest open item that doesn't wait on purpose. If that can't be read within a
+// third of the health check's timeout, it returns the age of the oldest open item of any kind.
 func (r *Relay) itemLag(ctx context.Context, l *lane, seen machine.Survey) time.Duration {
 	oldest := seen.Oldest[l.name]
 	if oldest < due.OverdueAfter || !l.sender.bills() {
@@ -225,7 +230,8 @@ func (r *Relay) itemLag(ctx context.Context, l *lane, seen machine.Survey) time.
 	return lag
 }
 
-// sourceLag calls host.Ties.SourceLag, and leaves most of a check's time to the rest of it.
+// sourceLag calls host.Ties.SourceLag, with a third of the health check's timeout, which leaves time for the other
+// checks.
 func (r *Relay) sourceLag(ctx context.Context) map[string]time.Duration {
 	if r.config.ties().SourceLag == nil {
 		return nil
