@@ -23,16 +23,16 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// These are the requests to the meter event stream: they open a session, and send a batch in it. They don't use the SDK:
-// its v2 errors lack the HTTP status, it needs a client for each session, and its reflection costs more than everything
-// else that a batch needs.
+// This file makes the requests to Stripe's meter event stream: one opens a session, and the others send batches with
+// the session's token. Batches don't use the SDK: its v2 errors lack the HTTP status, it needs a client for each
+// session, and its reflection costs more than all other work for a batch.
 
 const (
 	streamHost = sdk.MeterEventsURL
 	streamPath = "/v2/billing/meter_event_stream"
 )
 
-// member is an item of a batch, its event, and where its outcome goes.
+// member is one item of a batch, with its event and a pointer to its outcome.
 type member struct {
 	item  *machine.Item
 	event *payload.Event
@@ -84,11 +84,12 @@ func appendJSON(b []byte, s string) []byte {
 	return append(append(append(b, '"'), s...), '"')
 }
 
-// batchKey returns the Idempotency-Key of a batch. An error report may name the key instead of the event, so the key of
-// a single event ends with its identifier.
+// batchKey returns the Idempotency-Key of a batch. Stripe's error reports may name this key instead of the event, so
+// the key of a batch with a single event ends with that event's identifier.
 //
-// Under a key that has succeeded, v2 does nothing for 30 days, also if the response was lost and the events were dropped.
-// So the key has each item's fencing token, and no later claim repeats it. The identifiers guard against a second charge.
+// Once a request has succeeded, Stripe's v2 API ignores requests with the same key for 30 days, even if the response
+// was lost and the events were dropped. So the hash includes each item's fencing token, which gives every later claim a
+// new key. The events' identifiers are what prevents a second charge.
 func batchKey(batch []member, body []byte) string {
 	sum := sha256.New()
 	sum.Write(body)
@@ -117,8 +118,8 @@ func newPost(ctx context.Context, url, token, key string, body []byte) (*http.Re
 	return r, nil
 }
 
-// readEmpty reads the response to a batch. It returns nil for the empty object of success, and an *apiError if Stripe
-// refuses it.
+// readEmpty reads the response to a batch. It returns nil for success, which is an empty JSON object, and an *apiError
+// if Stripe has refused the batch.
 func readEmpty(response *http.Response) error {
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
@@ -144,7 +145,8 @@ const sessionExpired = "billing_meter_event_session_expired"
 
 // sessions keeps the token of the current session. Stripe's tokens last 15 minutes.
 //
-// A token's life is measured by this machine's clock, from before the request. Its end by Stripe's clock isn't used.
+// A token's lifetime is counted on this machine's clock, from just before the request for it. Stripe's expiry time
+// isn't compared with this clock, since the two clocks may differ.
 type sessions struct {
 	e *Exporter
 
@@ -153,10 +155,10 @@ type sessions struct {
 	renew   time.Time  // when current needs to be replaced
 }
 
-// renewEarly is how long before its end a token is replaced, so that none expires on its way.
+// renewEarly is how long before its expiry a token is replaced, so that no token expires during a request.
 const renewEarly = time.Minute
 
-// token returns a valid token, or the response that didn't contain one.
+// token returns a valid token, or else Stripe's response to the failed request for one.
 func (s *sessions) token(ctx context.Context) (string, *response) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -198,14 +200,14 @@ func (e *Exporter) openSession(ctx context.Context) (token string, life time.Dur
 	return token, life, a
 }
 
-// checkStream returns Stripe's reason for refusing a session, "" if it gives one. Nothing else about the stream can be
-// checked without sending events.
+// checkStream tries to open a session. It returns Stripe's reason for refusing one, or "" if there is no such refusal.
+// Nothing else about the stream can be checked without sending events.
 func (e *Exporter) checkStream(ctx context.Context) string {
 	if !e.cfg.Stream {
 		return ""
 	}
 	_, _, a := e.openSession(ctx)
-	if a.refusal == nil { // a session, or no response of Stripe's
+	if a.refusal == nil { // a session was opened, or the response wasn't Stripe's
 		return ""
 	}
 	isOutage := a.status >= 500 || a.refusal.kind == "api_error"

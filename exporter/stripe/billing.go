@@ -31,7 +31,8 @@ func (*Exporter) Remembers() time.Duration { return payload.Remembered }
 // Remembers implements exporter.Billing.
 func (s *Stream) Remembers() time.Duration { return s.e.Remembers() }
 
-// Fingerprint implements exporter.Credentialed. A key is long and random, so a part of its hash tells nothing.
+// Fingerprint implements exporter.Credentialed. An API key is long and random, so a prefix of its hash reveals nothing
+// about it.
 func (e *Exporter) Fingerprint() string {
 	return fmt.Sprintf("%.6x", sha256.Sum256([]byte("weir\x00"+string(e.cfg.Key))))
 }

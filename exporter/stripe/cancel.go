@@ -11,8 +11,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// admitCancel checks whether Stripe still lets an event be cancelled: it returns nil, or the outcome. A first attempt
-// must be well within the window. A resend goes out in any case: only Stripe knows whether it took an earlier attempt.
+// admitCancel returns nil if a cancellation may be sent now, and otherwise the item's outcome. A first attempt must be
+// well within Stripe's 24 hours for cancelling. A resend isn't subject to that limit, since only Stripe's response can
+// tell whether it took an earlier attempt.
 func (e *Exporter) admitCancel(ctx context.Context, item *machine.Item, c *payload.Cancel, vouched bool) *exporter.Outcome {
 	if !e.cancels.Allow() {
 		return postpone("paced", "too many cancellations at once: Stripe takes fewer of them than of events", time.Second)
@@ -35,26 +36,29 @@ func (e *Exporter) admitCancel(ctx context.Context, item *machine.Item, c *paylo
 }
 
 const (
-	// cancelWindow is how long after its receipt Stripe lets an event be cancelled.
+	// cancelWindow is how long after receiving an event Stripe allows it to be cancelled.
 	cancelWindow = 24 * time.Hour
-	// cancelMargin is how much of that weir leaves unused, since clocks differ, and a lost response needs a resend.
+	// cancelMargin is the end of that window, which weir leaves unused: clocks differ, and a lost response needs time
+	// for a resend.
 	cancelMargin = time.Hour
-	// cancelRate limits the cancellations a second: Stripe has a lower limit for them than for events.
+	// cancelRate is the most cancellations per second. Stripe has a lower limit for them than for events.
 	cancelRate = 20
 )
 
-// uncertainDelay is how often a correction checks whether a person has settled its original.
+// uncertainDelay is how often a correction whose original is uncertain checks whether an operator has resolved that.
 const uncertainDelay = time.Minute
 
-// checkOriginal returns how long ago Stripe can first have received the original of a correction, 0 if that isn't
-// known. If the correction must not be sent now, it returns the outcome: a correction of something that wasn't billed
-// would itself be billed, to the customer's harm or favour. vouched means that the producer says that the original was
-// billed.
+// checkOriginal looks up the original of a correction, which is the event that it cancels or corrects. age is the time
+// since Stripe can first have received the original, or 0 if that isn't known.
+//
+// If the correction must not be sent now, held is its outcome. Stripe would bill a correction even if the original was
+// never billed, which would overcharge or undercharge the customer. vouched means that the payload says that the
+// original was billed (original_state).
 func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identifier string, vouched bool) (age time.Duration, held *exporter.Outcome) {
 	if _, ours := machine.ParseIdentifier(identifier); !ours || e.cfg.Originals == nil {
-		return 0, nil // somebody else's event
+		return 0, nil // the original isn't one of weir's items, or can't be looked up
 	}
-	// One at a time: the connections are for the lanes, and corrections are rare.
+	// Look up one original at a time: the lanes need the database connections, and corrections are rare.
 	select {
 	case e.reading <- struct{}{}:
 		defer func() { <-e.reading }()

@@ -39,7 +39,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 // Check implements exporter.Checked.
 func (s *Stream) Check(ctx context.Context) []exporter.Finding { return s.e.Check(ctx) }
 
-// Probe implements exporter.Probed. It sends an event for a meter that doesn't exist.
+// Probe implements exporter.Probed. It sends an event for a meter that doesn't exist, so nothing is billed.
 func (e *Exporter) Probe(ctx context.Context) error {
 	if halt := e.halt(); halt != nil {
 		return verdict.OfProbe(*pauseLane(halt))
@@ -68,8 +68,9 @@ func (s *Stream) Probe(ctx context.Context) error {
 	return s.e.learnOwner(ctx)
 }
 
-// learnOwner reads whose key this is, if a lane waits for that. It returns an error only if Stripe fails to answer: a key
-// that may send need not be allowed to read its account.
+// learnOwner reads which account the API key belongs to, if a lane is waiting to know that. It returns an error only if
+// Stripe fails to answer. A refusal is no error, since a key that may send events may lack the permission to read its
+// account.
 func (e *Exporter) learnOwner(ctx context.Context) error {
 	if !keyaccount.Wanted(ctx) || e.account.Owner() != "" {
 		return nil
@@ -81,7 +82,8 @@ func (e *Exporter) learnOwner(ctx context.Context) error {
 	o, _ := e.classify(a)
 	switch {
 	case o.Kind == exporter.Accepted:
-		_, err := e.account.Inspect(ctx) // it remembers the owner, and the meters for the items that now follow
+		// Inspect caches the account's id, and also its meters, which the next items will need.
+		_, err := e.account.Inspect(ctx)
 		return err
 	case a.status/100 == 4 && a.status != http.StatusTooManyRequests:
 		return nil
@@ -89,7 +91,7 @@ func (e *Exporter) learnOwner(ctx context.Context) error {
 	return verdict.OfProbe(o)
 }
 
-// halt returns why weir itself sends nothing to the account, or nil.
+// halt returns why the Exporter has stopped sending to the account, or nil if it hasn't.
 func (e *Exporter) halt() *payload.Problem {
 	if e.wrongMode.Load() {
 		return wrongModeProblem()

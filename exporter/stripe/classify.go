@@ -20,7 +20,7 @@ type rule struct {
 	kind   exporter.Kind
 	health exporter.Health
 	cost   machine.Cost
-	code   string // "": Stripe's own code, or else http_ and the status
+	code   string // the outcome's code; "" means Stripe's own code, or else http_ and the status
 	wait   wait
 	next   generation
 }
@@ -29,12 +29,13 @@ type rule struct {
 type wait uint8
 
 const (
-	backoff   wait = iota // the policy's
+	backoff   wait = iota // the retry policy's backoff
 	slowDown              // Config.RateLimitDelay
-	clockSkew             // a minute: until Stripe's clock has reached the usage's time
+	clockSkew             // a minute, so that Stripe's clock can reach the event's timestamp
 )
 
-// Most refusals of v1 have no code, so their texts decide. These were seen from the real Stripe.
+// Most refusals of the v1 API have no error code, so they are recognised by their message. These texts are known to
+// come from the real Stripe; each comment gives the source.
 const (
 	textDuplicate = "already exists with identifier" // langfuse/langfuse#16292 on GitHub, from production
 	textTooOld    = "more than 35 days in past"      // the-answerai/theanswer#624 on GitHub
@@ -43,28 +44,30 @@ const (
 	textTooNew    = "cannot be in future"            // quoted in one public repository, for a customer on a test clock
 )
 
-// These texts are guessed. Each comment says what happens if Stripe's real words are others.
+// These texts are guesses. Each comment says what happens if Stripe's real wording differs.
 const (
-	// The event's own timestamp decides: see datedAhead.
+	// The refusal is then recognised by the event's timestamp: see datedAhead.
 	guessTooNew = "5 minutes in the future"
-	// Stripe says so at other endpoints. The item is quarantined all the same, with Stripe's words.
+	// Stripe uses these words at other endpoints. Otherwise the item is still quarantined, with Stripe's message.
 	guessNoCustomer = "No such customer"
-	// admitCancel has compared the event's age with the window. The item is quarantined all the same.
+	// The item is still quarantined. The case is rare, since admitCancel checks the event's age first.
 	guessCancelTooLate = "24 hours"
-	// The item is quarantined all the same.
+	// The item is still quarantined.
 	guessNoOriginal = "No event"
-	// The item is quarantined, or uncertain after an earlier attempt. The pattern is narrow, since it accepts the item: an
-	// invoice that has "already been finalized" must not match.
+	// The item is then quarantined, or uncertain if it had an earlier attempt. The pattern is narrow, since a match
+	// counts as accepted: a message that an invoice has "already been finalized" must not match.
 	guessCancelled = `(?i)already (been )?cancell?ed`
 )
 
-// rules classify every response. THE ORDER MATTERS: the first rule that covers the response decides, and the last one
-// covers all. Responses that aren't Stripe's own come before all refusals.
+// rules classify every response. THE ORDER MATTERS: the first rule that matches decides, and the last one matches
+// everything. Responses that don't come from Stripe itself, such as a proxy's, are handled before Stripe's refusals.
 //
-// Within the machine's horizon a resend is safe whatever became of the attempt, since it carries the same identifier.
-// So a response that leaves the outcome open is a retry here, and the machine makes it uncertain at the horizon.
-// Unreachable counts towards the lane's breaker, so no response that may be about one item has it. If something in
-// front of Stripe may dislike the item's text or size, that is Blocked.
+// Within the horizon, which is the deduplication window, a resend is safe whatever became of the earlier attempt, since
+// it carries the same identifier. So a response that leaves the outcome unknown is a retry here, and package machine
+// makes the item uncertain once the horizon has passed.
+//
+// The health Unreachable counts towards opening the lane's circuit breaker, so it is never used for a response that may
+// concern only one item. If a proxy or firewall may have refused the item's text or size, the health is Blocked.
 var rules = []rule{
 	// No response.
 	{"given up before sending", func(a *response) bool { return !a.sent && a.cancelled },
@@ -78,7 +81,7 @@ var rules = []rule{
 	{"connection lost without a response", func(a *response) bool { return a.status == 0 },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "connection_lost", backoff, same},
 
-	// Taken.
+	// Accepted by Stripe.
 	{"created", func(a *response) bool { return a.taken },
 		exporter.Accepted, exporter.Healthy, machine.Counted, "created", backoff, fresh},
 	{"taken earlier", duplicate, // a duplicate is a success
@@ -91,7 +94,7 @@ var rules = []rule{
 		func(a *response) bool { return a.status < 400 },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "unreadable", backoff, same},
 
-	// Trouble of Stripe as a whole, or of something in front of it.
+	// Failures of Stripe as a whole, or of a proxy or gateway in front of it.
 	{"too many requests, but not Stripe's error",
 		func(a *response) bool { return a.status == http.StatusTooManyRequests && a.refusal == nil },
 		exporter.Retry, exporter.RateLimited, machine.Waived, "", slowDown, unchanged},
@@ -111,7 +114,8 @@ var rules = []rule{
 		},
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "", backoff, unchanged},
 
-	// Not now. Stripe sends a 429 before it does or stores anything, and a 409 while it works on another attempt.
+	// Try again later. Stripe sends a 429 before it does or stores anything, and a 409 while it works on another
+	// attempt.
 	{"this customer's meter is busy", func(a *response) bool { return a.status == http.StatusTooManyRequests && perObject(a) },
 		exporter.Retry, exporter.Busy, machine.Unsent, "", backoff, unchanged},
 	{"too many cancellations: they have a limit of their own",
@@ -152,8 +156,8 @@ var rules = []rule{
 	{"no such event to cancel: it may not have been processed yet", cancels(guessNoOriginal),
 		exporter.Quarantined, exporter.Healthy, machine.Counted, "original_not_found", backoff, fresh},
 
-	// Refused for any other. It wasn't billed, so nothing is lost if it waits for a person.
-	{"refused, and dated after Stripe's clock", (*response).datedAhead, // if that wasn't the reason, a later refusal shows it
+	// Refused for an unknown reason. The event wasn't billed, so nothing is lost if the item waits for an operator.
+	{"refused, and dated after Stripe's clock", (*response).datedAhead,
 		exporter.Retry, exporter.Healthy, machine.Unsent, "timestamp_in_future", clockSkew, fresh},
 	{"refused, but Stripe advises a retry", func(a *response) bool { yes, _ := a.retryAdvised(); return yes },
 		exporter.Retry, exporter.Healthy, machine.Counted, "", backoff, fresh},
@@ -161,22 +165,23 @@ var rules = []rule{
 		exporter.Quarantined, exporter.Healthy, machine.Counted, "", backoff, fresh},
 }
 
-// page reports whether the response is a page for people, or a redirect. Firewalls report blocked calls like that, with
-// any status.
+// page reports whether the response is a redirect, or a success status whose body isn't JSON, such as an HTML page.
+// Firewalls report blocked calls like that, whatever the status.
 func page(a *response) bool { return a.status < 400 && (a.status >= 300 || a.prose) }
 
-// refuses reports whether Stripe documents the status for a request that it has examined and not taken. A 424, a
-// failure behind Stripe, leaves open what happened before it.
+// refuses reports whether, by Stripe's documentation, the status means that Stripe has examined the request and not
+// carried it out. 424 isn't among them: it means that a service behind Stripe has failed, perhaps after a part of the
+// work was done.
 func refuses(status int) bool {
 	return slices.Contains([]int{http.StatusBadRequest, http.StatusPaymentRequired, http.StatusNotFound}, status)
 }
 
-// duplicate reports whether Stripe says that it has our event already. That proves that an event with this identifier
-// exists, not that it is equal; but an item's payload never changes.
+// duplicate reports whether Stripe says that it already has our event. That only proves that an event with this
+// identifier exists, not that its content is the same. But an item's payload never changes.
 //
-// Stripe's v1 responds with a 400 without a code, and the message "An event already exists with identifier weir_…." So
-// the text decides, with our own identifier in it. v2 has a code, and its message names no identifier; the code is
-// enough, since a request carries one identifier.
+// The v1 API responds with a 400 without a code, and the message "An event already exists with identifier weir_…." So
+// the message must match, and contain our identifier. The v2 API has a code, but its message names no identifier. The
+// code is enough there, since this rule only applies to a request with a single identifier.
 func duplicate(a *response) bool {
 	return a.status == http.StatusBadRequest && a.kind != cancelling && a.identifier != "" &&
 		(a.code() == "duplicate_meter_event" || a.says(textDuplicate) && a.says(a.identifier))
@@ -190,7 +195,7 @@ func cancelled(a *response) bool {
 
 var alreadyCancelled = regexp.MustCompile(guessCancelled)
 
-// tooNew reports whether Stripe says that the event's time hasn't come.
+// tooNew reports whether Stripe says that the event's timestamp is in the future.
 func tooNew(a *response) bool {
 	return a.code() == "timestamp_in_future" || a.says(textTooNew) || a.says(guessTooNew)
 }
@@ -200,18 +205,18 @@ func cancels(text string) func(*response) bool {
 	return func(a *response) bool { return a.kind == cancelling && a.says(text) }
 }
 
-// unauthorized reports whether Stripe refuses the key or its account: then no item can be sent.
+// unauthorized reports whether Stripe refuses the API key or its account, so that no item can be sent.
 func unauthorized(a *response) bool {
 	return a.status == http.StatusUnauthorized || a.status == http.StatusForbidden || accountRefused(a)
 }
 
-// cancelForbidden reports whether Stripe refuses a cancellation to a key that may still send events. That neither
-// pauses the lane, nor ends its pause.
+// cancelForbidden reports whether the API key lacks the permission to cancel, although it may still send events. Such a
+// response neither pauses the lane nor ends a pause.
 func cancelForbidden(a *response) bool {
 	return a.kind == cancelling && a.status == http.StatusForbidden && !accountRefused(a)
 }
 
-// accountRefused reports whether the code of a refusal says that it holds for every request with the key.
+// accountRefused reports whether the error code means that Stripe would refuse every request with this API key.
 func accountRefused(a *response) bool {
 	return slices.Contains([]string{
 		"account_invalid", "api_key_expired", "livemode_mismatch", "platform_account_required",
@@ -219,20 +224,22 @@ func accountRefused(a *response) bool {
 	}, a.code())
 }
 
-// perObject reports whether a 429 is about one object rather than the account's traffic. An event may get
-// endpoint-concurrency while another for its customer and meter is in flight.
+// perObject reports whether a 429 concerns one object, rather than the account's overall traffic. An event may be
+// refused with endpoint-concurrency while another event for the same customer and meter is in flight.
 func perObject(a *response) bool {
 	concurrent := a.kind == reporting && a.limited() == "endpoint-concurrency"
 	return a.code() == "lock_timeout" || a.limited() == "resource-specific" || concurrent
 }
 
-// refused returns a condition for refusals whose message contains text, or that have one of the codes. The text ""
-// matches none. The codes are those of error reports and v2, which mean the same, in case v1 starts to use them.
+// refused returns a condition for refusals whose message contains text, or that have one of the codes. An empty text
+// matches no message. The codes are those that error reports and the v2 API use for the same refusal, in case v1 starts
+// to use them too.
 func refused(text string, codes ...string) func(*response) bool {
 	return func(a *response) bool { return text != "" && a.says(text) || slices.Contains(codes, a.code()) }
 }
 
-// classify returns what a response means for its item, and the rule, which decides about the next Idempotency-Key.
+// classify returns the outcome that a response means for its item. It also returns the matching rule, which says which
+// Idempotency-Key the next attempt gets.
 func (e *Exporter) classify(a *response) (exporter.Outcome, *rule) {
 	i := slices.IndexFunc(rules, func(r rule) bool { return r.covers(a) })
 	r := &rules[i]
@@ -252,8 +259,8 @@ func (e *Exporter) classify(a *response) (exporter.Outcome, *rule) {
 		o.Cost, o.After = r.cost, e.after(a, r.wait)
 	}
 	if r.health == exporter.RateLimited {
-		// A limit that isn't Stripe's may be for one customer, if it says how long to wait; otherwise it is taken to be
-		// for all.
+		// All says that the limit applies to all customers. A 429 from a proxy, rather than from Stripe, may concern
+		// one customer if it has a Retry-After; without one, it is assumed to concern all.
 		o.Pause = transmit.RetryAfter(a.header)
 		o.All = a.refusal == nil && o.Pause == 0 || a.limited() != "" || a.kind == streaming
 	}

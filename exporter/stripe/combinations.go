@@ -7,8 +7,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 )
 
-// admitCombination returns an outcome if the event's dimensions are one combination too many. Stripe would accept such
-// an event, and drop it afterwards.
+// admitCombination returns nil if the event may be sent. It quarantines an event that would exceed Stripe's limit on
+// distinct combinations of dimensions for a customer and meter. Stripe would accept such an event, and drop it
+// afterwards.
 func (e *Exporter) admitCombination(ctx context.Context, ev *payload.Event) *exporter.Outcome {
 	if len(ev.Dimensions) == 0 || e.cfg.Combinations == nil || e.cfg.MaxCombinations < 0 {
 		return nil

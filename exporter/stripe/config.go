@@ -36,11 +36,12 @@ type Config struct {
 	// Address of the API, for a proxy or weir sandbox. Empty: Stripe's.
 	URL string `yaml:"url"`
 	// Stream sends all new items by the meter event stream, in batches of up to 100. Stripe then responds before it
-	// validates, so accepted only means received.
+	// validates the events, so accepted only means received.
 	Stream bool
-	// Overflow lets a running relay send those items by the stream that would wait for a single call: positive integers
-	// for a meter that adds up, while Stripe accepts single calls for it. It has no effect in test mode, or with
-	// Connect. Set it only if something reads Stripe's error reports.
+	// Overflow lets a running relay send items by the meter event stream if they would otherwise wait for a single
+	// call. That applies only to positive integers, for a meter that adds up its events, and only while Stripe accepts
+	// single calls for that meter. Overflow has no effect in test mode, or with Connect. Set it only if something reads
+	// Stripe's error reports, since the stream doesn't refuse invalid events.
 	Overflow bool
 	// Address of the stream. Empty: url if that is a proxy or weir sandbox, else Stripe's.
 	StreamURL string `yaml:"stream_url"`
@@ -64,20 +65,24 @@ type Config struct {
 	CountMeters []string `yaml:"count_meters"`
 	// Which meter gets the usage of a feature, for payloads that name a feature and no meter.
 	Mapping Mapping `yaml:"mapping"`
-	// Originals finds the items that corrections name. If it is nil, the producer is trusted.
+	// Originals looks up the original item that a cancellation or correction refers to. If it is nil, the Exporter
+	// trusts the producer that the original was billed.
 	Originals Originals
 	// Usage lists the meters of raw usage that the lane sends, so that the account's checks cover their formulas.
 	Usage []MeterUse
-	// Windows finds the aggregate of a window's item. If it is nil, only a meter that counts is refused for windows.
+	// Windows looks up the aggregate, such as sum or max, of an item that was made from raw usage, so that it can be
+	// compared with the meter's formula. If it is nil, such items are refused only for a meter with the formula count.
 	Windows Windows
 	// Combinations counts the combinations of dimensions. If it is nil, MaxCombinations has no effect.
 	Combinations Combinations
-	// Sparing makes the routine checks of the account so many times rarer, if many relays share its allowance of reads.
+	// Sparing multiplies the interval between routine checks of the account. Set it if many relays share the account's
+	// allowance of read requests.
 	Sparing int
-	// Transport makes the calls. It must send each request only once, since a refusal counts as the response to
-	// everything that was sent. If it isn't an *http.Transport, it can't prove that a request was never sent, so its
-	// failures are ambiguous. Of an *http.Transport weir uses clones, which it replaces to get new connections.
-	// Defaults to a clone of http.DefaultTransport that keeps up to Concurrency idle connections and speaks HTTP/1.1.
+	// Transport makes the HTTP calls. It must send each request only once, since weir takes a refusal to mean that no
+	// copy of the request was accepted. If Transport isn't an *http.Transport, weir can't prove that a request was
+	// never sent, so after any failure the item may have arrived. If it is one, weir uses clones of it, and replaces a
+	// clone to get new connections. Defaults to a clone of http.DefaultTransport that keeps up to Concurrency idle
+	// connections and speaks HTTP/1.1.
 	Transport http.RoundTripper
 	// Logger gets what no outcome can report: a response from the wrong mode, and a panic in the SDK. Defaults to none.
 	Logger *slog.Logger
@@ -86,13 +91,13 @@ type Config struct {
 	OnModeMismatch func(identifier string)
 }
 
-// Originals finds the items that corrections name. A *machine.Store is one.
+// Originals looks up the original item that a cancellation or correction refers to. *machine.Store implements it.
 type Originals interface {
 	// Original returns an item by its identifier. If there is none, the error wraps machine.ErrNotFound.
 	Original(ctx context.Context, identifier string) (machine.Original, error)
 }
 
-// Windows knows the windows of raw usage.
+// Windows looks up windows of raw usage. A window is one tenant's usage of one meter in one period, such as an hour.
 type Windows interface {
 	// Aggregate returns the aggregate of the window whose item has the subject_ref, or "" if it can't tell.
 	Aggregate(ctx context.Context, subjectRef string) (string, error)
@@ -137,8 +142,8 @@ func (c Config) withDefaults() Config {
 
 const defaultConcurrency = 64
 
-// defaultRate returns the calls a second of a route. They are a little below Stripe's limit: others may share it, and clocks
-// differ.
+// defaultRate returns the default calls per second, for single calls or for the stream. The rates are a little below
+// Stripe's limits, since other clients may share those, and clocks differ.
 func (c *Config) defaultRate(stream bool) float64 {
 	switch mode, _ := c.Key.Mode(); {
 	case mode != payload.Live:
@@ -216,7 +221,7 @@ func (e *Exporter) Scope() machine.Scope {
 	return s
 }
 
-// Place implements exporter.Placed. It names the account only if the key decides it, not the items.
+// Place implements exporter.Placed. It includes the account only if the API key determines it, rather than each item.
 func (e *Exporter) Place() map[string]string {
 	address := e.cfg.URL
 	if e.cfg.Stream {
@@ -241,7 +246,7 @@ func (e *Exporter) Place() map[string]string {
 // stripesHosts is what host returns for Stripe itself.
 const stripesHosts = "Stripe's"
 
-// host returns a URL's host and path, without credentials. All of Stripe's own hosts are one place.
+// host returns a URL's host and path, without credentials. All of Stripe's own hosts count as one, stripesHosts.
 func host(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {

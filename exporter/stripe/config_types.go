@@ -28,7 +28,7 @@ type Usage = payload.Usage
 // Cancel names the event that an Event cancels.
 type Cancel = payload.Cancel
 
-// Format says which values a feature takes.
+// Format says which kind of number a feature's values must be.
 type Format = payload.Format
 
 // The formats.
@@ -37,7 +37,7 @@ const (
 	Decimal = payload.Decimal
 )
 
-// Mode is that of a key or an item.
+// Mode is Stripe's live mode or test mode. API keys and items each have one.
 type Mode = payload.Mode
 
 // The modes.

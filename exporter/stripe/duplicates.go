@@ -1,4 +1,5 @@
 package stripe
 
-// ReportsDuplicates implements exporter.Recognising. A Stream doesn't.
+// ReportsDuplicates implements exporter.Recognising. Stream doesn't implement it, since the meter event stream doesn't
+// say whether an event is a duplicate.
 func (*Exporter) ReportsDuplicates() bool { return true }

@@ -11,11 +11,11 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Stripe's timestamps are whole seconds, and of two events in one second, a meter with the formula last bills the one
-// that arrives later. So a retry must not be overtaken.
+// Stripe's timestamps are whole seconds. Of two events in the same second, a meter with the formula "last" bills the
+// one that arrives later. So a newer event must not overtake an older one that is waiting for a retry.
 
-// InOrder returns an Exporter that sends a customer's events for a meter with the formula last in the order of their
-// enqueueing in db. Other events don't wait.
+// InOrder returns an Exporter that sends each customer's events for a meter with the formula "last" in the order in
+// which they were enqueued in db. Other events don't wait.
 func (e *Exporter) InOrder(db machine.DB) *Exporter {
 	ordered := *e
 	ordered.order = &levelOrder{db: db, accepted: map[levelKey]int64{}}
@@ -23,20 +23,24 @@ func (e *Exporter) InOrder(db machine.DB) *Exporter {
 	return &ordered
 }
 
-// levelOrder is safe for concurrent use.
+// levelOrder has the state that InOrder needs. It is safe for concurrent use.
 type levelOrder struct {
 	db machine.DB
 
 	mu sync.Mutex
-	// accepted has the item that Stripe took last. Its outcome may not be saved yet when the next one has its turn.
+	// accepted has the id of the item that Stripe accepted last, for each customer and meter. The database may not have
+	// its outcome yet when the next item is sent.
 	accepted map[levelKey]int64
 }
 
 type levelKey struct{ customer, meter string }
 
-// keepsOrder reports whether the event must not overtake another. While the formulas are unknown, a single call must not.
+// keepsOrder reports whether the event must not overtake an earlier one. While the meter's formula is unknown, it
+// assumes so for single calls, but not for the stream.
 func (e *Exporter) keepsOrder(item *machine.Item, ev *payload.Event) bool {
-	if e.order == nil || ev.Window || ev.Cancel != nil { // each level of raw usage is dated after the one before
+	// Items that are made from raw usage need no waiting: each of their values has a later timestamp than the one
+	// before.
+	if e.order == nil || ev.Window || ev.Cancel != nil {
 		return false
 	}
 	last, known := e.account.BillsLast(ev.Meter)
@@ -68,11 +72,11 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 		return nil
 	}
 	held := waitFor(onpurpose.EarlierLevel, "waits for an earlier item of its customer, since the meter bills the last value", 0)
-	held.After = earlier.DueIn + levelRecheck // without jitter, so that those who wait are due in their order
+	held.After = earlier.DueIn + levelRecheck // no jitter, so that waiting items become due in order
 	return held
 }
 
-// levelRecheck is how long after an item's next attempt the one behind it is due.
+// levelRecheck is how long after an item's next attempt its successor becomes due.
 const levelRecheck = 100 * time.Millisecond
 
 func (o *levelOrder) lastAccepted(ev *payload.Event) int64 {
@@ -81,7 +85,8 @@ func (o *levelOrder) lastAccepted(ev *payload.Event) int64 {
 	return o.accepted[levelKey{ev.Customer, ev.Meter}]
 }
 
-// noteAccepted lets the item behind this one go.
+// noteAccepted records that Stripe has accepted the item, so that its successor needn't wait for the outcome to be
+// saved.
 func (e *Exporter) noteAccepted(item *machine.Item, ev *payload.Event) {
 	if !e.keepsOrder(item, ev) {
 		return
@@ -89,7 +94,7 @@ func (e *Exporter) noteAccepted(item *machine.Item, ev *payload.Event) {
 	e.order.mu.Lock()
 	defer e.order.mu.Unlock()
 	if len(e.order.accepted) >= maxOpen {
-		clear(e.order.accepted) // the database knows them too, a moment later
+		clear(e.order.accepted) // harmless, since the database has these outcomes a moment later
 	}
 	e.order.accepted[levelKey{ev.Customer, ev.Meter}] = item.ID
 }

@@ -29,7 +29,7 @@ func (c *Config) versions() []string {
 	return all
 }
 
-// storedMapping returns the mapping as claims note it, or nil if it sends no feature.
+// storedMapping returns the mapping in the form that claims record, or nil if the mapping sends no feature.
 func (c *Config) storedMapping() (*machine.Mapping, error) {
 	rules := map[string]json.RawMessage{}
 	for name, f := range c.Mapping.Features {
@@ -58,8 +58,9 @@ func (c *Config) storedMapping() (*machine.Mapping, error) {
 	return machine.NewMapping(c.versions(), rules)
 }
 
-// readItem returns the event that an item stands for. An item that may have been sent stays with the meter of its first
-// attempt. If the settings still send it there, they decide the rest, so that a person can correct them.
+// readItem returns the event for an item. An item that may have been sent before keeps the meter of its first attempt,
+// by the rule that was stored then. If the current settings still give it that meter, they are used instead, so that an
+// operator can correct the rule's other fields.
 func readItem(reader *payload.Reader, item *machine.Item) (*payload.Event, *payload.Problem) {
 	in := payload.Item{
 		Kind:           item.SubjectKind,

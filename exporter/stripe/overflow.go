@@ -15,8 +15,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Only a single call gets a real answer, so an item takes the stream only if it would otherwise wait, and only where nothing
-// can go wrong in silence: see Config.Overflow. The claim chooses, by the facts of this file and of vouching.go.
+// Stripe validates an event before responding only in a single call; the meter event stream may drop it silently. So an
+// item overflows to the stream only if it would otherwise wait, and only if a loss would be noticed: see
+// Config.Overflow. The claim's statement chooses the route, with the information that this file and vouching.go
+// provide.
 
 // Routes implements exporter.Routed.
 func (e *Exporter) Routes() (machine.Route, exporter.Overflow) {
@@ -40,14 +42,14 @@ func (e *Exporter) streams(item *machine.Item) bool {
 // overflows reports whether items may overflow.
 func (c *Config) overflows() bool { return c.Overflow && !c.Stream && c.streamHasOwnLimit(c.Key) }
 
-// streamHasOwnLimit reports whether the stream adds to what single calls can send. In test mode and for a connected account,
-// Stripe has one limit for both, which the lane's rate uses up.
+// streamHasOwnLimit reports whether the stream has a rate limit separate from that of single calls, and so adds
+// capacity. In test mode and for a connected account, Stripe has one limit for both, which single calls already use up.
 func (c *Config) streamHasOwnLimit(key Key) bool {
 	mode, _ := key.Mode()
 	return mode != payload.Test && !c.Connect
 }
 
-// overflow is a Stream as an exporter.Overflow.
+// overflow adapts a Stream to exporter.Overflow.
 type overflow struct{ *Stream }
 
 func (o overflow) Meters() map[string]string { return o.e.vouching.names(o.e.now()) }
@@ -65,7 +67,7 @@ func (o overflow) MayTake(item *machine.Item) bool {
 	return adds || !known
 }
 
-// ReadReports asks about any meter: one permission covers all.
+// ReadReports reads the error reports of any one active meter. That is enough, since one permission covers all meters.
 func (o overflow) ReadReports(ctx context.Context) (refused bool, err error) {
 	meters, err := o.e.account.KnownMeters(ctx)
 	if err == nil {
@@ -79,8 +81,8 @@ func (o overflow) ReadReports(ctx context.Context) (refused bool, err error) {
 	return answered && answer.Status < http.StatusInternalServerError && !answer.RateLimited(), err
 }
 
-// fitsTheStream reports whether an event is a positive integer of the application's own, as the part stream_takes of
-// machine/sql/route.sql does.
+// fitsTheStream reports whether an event may overflow: its value is a positive integer, and it is neither a correction
+// nor made from raw usage. The part stream_takes of machine/sql/route.sql has the same condition.
 func fitsTheStream(ev *payload.Event) bool {
 	return ev.Cancel == nil && !ev.Window && ev.Original == "" && ev.Value != "0" && !strings.ContainsAny(ev.Value, "-.")
 }

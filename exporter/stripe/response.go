@@ -17,14 +17,14 @@ import (
 // response is all that weir knows about Stripe's response to a call. The rules read nothing else.
 type response struct {
 	request
-	sent      bool // false: provably nothing of the request's body left
+	sent      bool // false only if provably none of the request's body was sent
 	cancelled bool // the caller gave up before the deadline
 	timedOut  bool // the deadline passed
 	status    int  // 0 if there was no response
 	header    http.Header
 	prose     bool      // the body doesn't begin like JSON
-	taken     bool      // Stripe says that it took what was sent
-	live      bool      // it took it in live mode; only if taken
+	taken     bool      // Stripe has confirmed that it accepted the request
+	live      bool      // the response came from live mode; only set if taken
 	refusal   *apiError // nil if the body isn't an error of Stripe's
 	err       error
 }
@@ -42,20 +42,21 @@ const (
 type request struct {
 	kind       kind
 	item       int64  // the item's id, for logs
-	identifier string // ours; "" if the request carries several, or none
+	identifier string // weir's identifier of the item; "" if the request carries several, or none
 	timestamp  int64  // of its event, in Unix seconds; 0 if it carries several, or none
 }
 
 // ack is the content of a successful response.
 type ack struct {
-	ours bool // it names what was sent
+	ours bool // the response refers to what was sent
 	live bool // it comes from live mode
 }
 
 // apiError is Stripe's own error in a response.
 type apiError struct{ kind, code, message string }
 
-// newResponse joins what the client and the HTTP layer know about a call with the context ctx.
+// newResponse combines the client's result (got and err) with what the HTTP layer has observed (c). ctx is the call's
+// context.
 func newResponse(ctx context.Context, r request, c *api.Call, got ack, err error) *response {
 	a := &response{
 		request:   r,
@@ -121,8 +122,8 @@ func (a *response) says(text string) bool {
 	return a.refusal != nil && strings.Contains(a.refusal.message, text)
 }
 
-// datedAhead reports whether the event's time is later than Stripe's clock, by the response's Date. That has whole seconds,
-// and may lag.
+// datedAhead reports whether the event's timestamp is ahead of Stripe's clock, as given by the response's Date header.
+// It allows some slack, since that header has whole seconds, and may lag.
 func (a *response) datedAhead() bool {
 	const slack = 10 * time.Second
 	date, err := http.ParseTime(a.header.Get("Date"))
@@ -141,7 +142,7 @@ func (a *response) retryAdvised() (yes, no bool) {
 	return advice == "true", advice == "false"
 }
 
-// detail describes the response to a person.
+// detail describes the response for an operator.
 func (a *response) detail() string {
 	var b strings.Builder
 	if a.status != 0 {

@@ -8,8 +8,9 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/stripe/api"
 )
 
-// rotation decides whether a new key may replace the lane's while weir runs: only if it reaches the same account.
-// Otherwise usage would be billed elsewhere. All calls wait for the decision, since each needs a key.
+// rotation decides whether a new API key may replace the lane's key while weir runs. It may only if it belongs to the
+// same account; otherwise usage would be billed in another account. All calls wait for the decision, since each needs a
+// key.
 type rotation struct {
 	exporter *Exporter
 	client   api.Config
@@ -20,7 +21,8 @@ type rotation struct {
 	at    time.Time
 }
 
-// askAgain is how long a refusal of a key holds: the file with it is read every second.
+// askAgain is how long the refusal of a new key is cached. The key's file is read every second, and Stripe shouldn't be
+// asked that often.
 const askAgain = time.Minute
 
 func (r *rotation) admit(key Key) error {

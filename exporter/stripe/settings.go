@@ -75,7 +75,8 @@ func (s *Settings) Validate() error {
 	return wrong.Err()
 }
 
-// checkKey returns what is wrong with a key, or with using it instead of the one that the lane began with.
+// checkKey returns an error if text isn't a valid API key, or is for another mode than the key that the lane started
+// with.
 func (s *Settings) checkKey(text string) error {
 	mode, err := Key(text).Mode()
 	if err != nil {
@@ -109,8 +110,8 @@ func (s *Settings) New(lane exporter.Lane) (exporter.Exporter, error) {
 	return e.Sender(), nil
 }
 
-// ExporterWith returns the lane's Exporter, after complete has set the fields of the Config that aren't settings. A relay
-// sends with its Sender.
+// ExporterWith returns the lane's Exporter. It first calls complete, which sets the fields of Config that don't come
+// from settings. Give a relay the result of the Exporter's method Sender.
 func (s *Settings) ExporterWith(lane exporter.Lane, complete func(*Config)) (*Exporter, error) {
 	if !s.Key.IsSet() {
 		return nil, errors.New("no Stripe key: set WEIR_STRIPE_KEY (or WEIR_LANES_<LANE>_KEY), stripe.key_file or stripe.key")

@@ -17,15 +17,17 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Stream sends events over the meter event stream, in batches of up to 100.
+// Stream sends events over Stripe's meter event stream, in batches of up to 100.
 //
-// Stripe accepts a batch before it validates it. So here, Accepted only means that Stripe has received the event. If it
-// can't bill one, an error report may name it later, or nothing does; only the reconciler confirms events, by Stripe's
-// sums. Stream therefore checks as much as possible before it sends, including the account's meters.
+// Stripe accepts a batch before it validates it. So here, Accepted only means that Stripe has received the event. If
+// Stripe can't bill an event, it may name the event in an error report later, or drop it silently. Only the reconciler
+// confirms events, by comparing Stripe's sums with weir's. Stream therefore checks as much as possible before it sends,
+// including the account's meters.
 //
-// Batches may overtake each other, and with them a customer's events. That doesn't matter for meters that sum.
+// Batches may overtake each other, so a customer's events may arrive out of order. That doesn't matter for meters that
+// sum.
 //
-// Cancellations are still sent one by one, and so are repeats of single calls.
+// Cancellations are still sent as single calls, and so are the retries of items that were first sent that way.
 type Stream struct {
 	heldConnection
 	heldSums
@@ -33,7 +35,7 @@ type Stream struct {
 	e       *Exporter
 	limits  exporter.Limits
 	session sessions
-	pace    *rate.Limiter // of all requests, including halves of refused batches
+	pace    *rate.Limiter // limits all requests, including those for halves of refused batches
 
 	refusesAll atomic.Pointer[blanketRefusal] // the latest; nil if there was none
 }
@@ -56,7 +58,8 @@ func (e *Exporter) Sender() exporter.Exporter {
 	return e.stream
 }
 
-// newStream returns the stream of an Exporter. The lane's rate and concurrency are for its usual route.
+// newStream returns the stream of an Exporter. The configured rate and concurrency apply to the lane's usual route, so
+// a stream that only takes overflow gets the defaults.
 func newStream(e *Exporter) *Stream {
 	limits := e.Limits()
 	limits.Batch = maxBatch
@@ -99,13 +102,14 @@ func (s *Stream) Ahead() (ahead time.Duration, known bool) { return s.e.Ahead() 
 // Place implements exporter.Placed.
 func (s *Stream) Place() map[string]string { return s.e.Place() }
 
-// Deliver sends the usage among items in one call.
+// Deliver sends the usage events among items as one batch. Cancellations, and items whose route isn't the stream, are
+// sent as single calls.
 func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	ctx, cancel := context.WithTimeout(ctx, s.e.cfg.Timeout)
 	defer cancel()
 	outcomes := make([]exporter.Outcome, len(items))
 	batch := make([]member, 0, len(items))
-	var awaiting []member // for news about their customers
+	var awaiting []member // withheld until the next single call for their customer has a result
 	began := s.e.now()
 	admitting, cancel := s.e.boundAdmission(ctx)
 	defer cancel()
@@ -143,10 +147,12 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 	return outcomes
 }
 
-// deliver sends a batch. If Stripe refuses it for its content, it sends the halves: one bad event must not hold up the
-// others, and the response doesn't say which one it is. Identifiers stay the same, so Stripe doesn't take an event
-// twice, even if it took some in spite of the refusal. Since it may have, an event that was part of a refused batch
-// (resent) never gets its horizon back.
+// deliver sends a batch. If Stripe refuses it for its content, deliver bisects: it sends each half separately. One bad
+// event must not hold up the others, and the response doesn't say which event is bad.
+//
+// Identifiers stay the same, so Stripe doesn't count an event twice, even if it took some events of the refused batch.
+// Since it may have, an event that was part of a refused batch (resent is true) isn't reported as Unsent here, so its
+// horizon keeps running.
 func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found *search) {
 	o, a := s.post(ctx, batch)
 	refused := o.Kind == exporter.Quarantined || o.Kind == exporter.Rejected
@@ -159,7 +165,8 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 	if o.Health == exporter.Blocked {
 		found.blocked++
 	}
-	// A proxy's 400 has no words of Stripe's, but a single call can judge those items all the same.
+	// A proxy's 400 has no error message from Stripe. If the lane also makes single calls, treat it as a refusal
+	// anyway, since a single call can then get Stripe's verdict on these items: see excuse.
 	if refused || o.Health == exporter.Blocked && a != nil && a.status == http.StatusBadRequest && !s.e.cfg.Stream {
 		found.refused = append(found.refused, batch...)
 		found.refusal = a
@@ -175,24 +182,26 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 	}
 }
 
-// search is what the search for the bad events of a batch has found so far.
+// search is the state of the bisection that looks for the bad events of a refused batch.
 type search struct {
 	worked  bool // Stripe took some events
-	blocked int  // calls that something in front of Stripe refused, and that were not halved
+	blocked int  // calls that a proxy or firewall refused, and that weren't split further
 
-	refused []member  // in calls that were refused with an error like Stripe's, and not halved
-	refusal *response // to the latest of those
-	blanket bool      // an empty batch is refused alike
+	refused []member  // items of refused calls that weren't split further
+	refusal *response // the response to the latest of those calls
+	blanket bool      // an empty batch gets the same refusal, so the events aren't the cause
 }
 
-// enoughRefusals is how many calls must be refused, and none taken, before the search may end.
+// enoughRefusals is how many calls must be refused, with none accepted, before the bisection may end early.
 const enoughRefusals = 4
 
-// all reports whether every call seems to be refused, whatever it carries: then halving would only cause more calls.
+// all reports whether every call seems to be refused, whatever its events. Further splitting would then only waste
+// calls.
 func (f *search) all() bool { return !f.worked && (f.blanket || f.blocked >= enoughRefusals) }
 
-// post sends a batch, a second time if its session had expired: then Stripe took nothing of the first. It returns the
-// outcome for each of the items, and the response, which is nil if the batch wasn't sent.
+// post sends a batch. If the session had expired, Stripe took none of the events, and post sends the batch once more in
+// a new session. It returns the outcome, which applies to all items, and the response, which is nil if the batch wasn't
+// sent.
 func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *response) {
 	for renewed := false; ; renewed = true {
 		token, refused := s.session.token(ctx)
@@ -204,7 +213,8 @@ func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *r
 		}
 		a := s.e.postBatch(ctx, token, batch)
 		o, _ := s.e.classify(a)
-		if o.Health == exporter.Unauthorized { // a session may keep the permissions that the key had when it was opened
+		// Open a new session next time: this one may keep the permissions that the API key had when it was opened.
+		if o.Health == exporter.Unauthorized {
 			s.session.drop(token)
 		}
 		if !renewed && a.status == http.StatusUnauthorized && a.code() == sessionExpired {
@@ -217,8 +227,8 @@ func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *r
 	}
 }
 
-// postBatch makes the call. Stripe doesn't document whether the stream respects its Idempotency-Key; the identifiers guard
-// each event anyway.
+// postBatch makes the HTTP call for a batch. Stripe doesn't document whether the stream honours the Idempotency-Key,
+// but each event's identifier prevents duplicates anyway.
 func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) *response {
 	r := request{kind: streaming}
 	if len(batch) == 1 {
@@ -237,19 +247,20 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 			return ack{}, err
 		}
 		defer response.Body.Close()
-		// The response doesn't say the mode; the session's did.
+		// This response doesn't include the mode, which was checked when the session was opened.
 		return ack{live: e.mode == payload.Live, ours: true}, readEmpty(response)
 	})
 }
 
-// unopened returns the outcome of a batch that wasn't sent, since Stripe gave no session.
+// unopened returns the outcome of a batch that wasn't sent because no session could be opened. a is the response to the
+// request for a session.
 func (s *Stream) unopened(a *response) exporter.Outcome {
 	if a.taken {
 		return *pauseLane(payload.Problemf("livemode_mismatch", "the session came from the wrong mode: check key and URL, then restart"))
 	}
 	o, _ := s.e.classify(a)
 	if o.Health == exporter.Blocked {
-		o.Health = exporter.Unreachable // the call carried nothing of any item
+		o.Health = exporter.Unreachable // the request contained no item, so no item can be the cause
 	}
 	if o.Kind != exporter.Retry {
 		// The account may not use the stream, or this isn't Stripe: no item is at fault.

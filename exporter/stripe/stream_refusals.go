@@ -9,19 +9,22 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// A proxy that doesn't serve the stream may refuse every batch with an error that looks like Stripe's. It gives itself
-// away by refusing a batch without events in the same words.
+// A proxy that doesn't support the meter event stream may refuse every batch with an error that looks like Stripe's.
+// The items must not be quarantined for that. This file detects the case by sending a batch without events, which such
+// a proxy refuses with the same error.
 
 // blanketRefusal is an error with which the stream has refused both events and an empty batch.
 type blanketRefusal struct {
 	apiError
-	until time.Time // it is believed until then, since Stripe itself might have the same words for both
+	until time.Time // when it expires; Stripe itself might use the same error for both, so it must not last
 }
 
-// blanketLasts is how long checks of the stream fail for a blanketRefusal, before items find out again.
+// blanketLasts is how long a blanketRefusal makes checks of the stream fail. After that, real items test the stream
+// again.
 const blanketLasts = time.Minute
 
-// refusesEmptyAlike reports whether a refusal has nothing to do with the events of its batch.
+// refusesEmptyAlike sends an empty batch, and reports whether that gets the same refusal. If so, the events of the
+// refused batch weren't the cause.
 func (s *Stream) refusesEmptyAlike(ctx context.Context, refused *response) bool {
 	if refused.refusal == nil {
 		return false
@@ -34,8 +37,9 @@ func (s *Stream) refusesEmptyAlike(ctx context.Context, refused *response) bool 
 	return true
 }
 
-// excuse takes the blame off the refused items of a search, if the stream refuses everything, or a single call can judge
-// them instead. Stripe has taken none of them: it would have taken a good event alone too.
+// excuse turns the refusals that a bisection has found into retries that use no attempt. It does so if the stream
+// refuses everything, or if the item can get Stripe's verdict from a single call instead. These items count as unsent:
+// if Stripe had taken one as part of a larger batch, it would have taken it alone too.
 func (s *Stream) excuse(ctx context.Context, found *search) {
 	if len(found.refused) == 0 {
 		return

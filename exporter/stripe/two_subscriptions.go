@@ -8,8 +8,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 )
 
-// Holding returns an Exporter that keeps usage back while twice reports that two subscriptions would bill it. It
-// calls twice for each item, from several goroutines. Such an item stays pending until machine.Store.Hurry makes it due.
+// Holding returns an Exporter that withholds usage while the function twice reports that two subscriptions would both
+// bill it. That function is called for each item, from several goroutines. A withheld item stays pending until
+// machine.Store.Hurry makes it due.
 func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
 	holding := *e
 	holding.doubled = twice

@@ -12,7 +12,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// The stream responds with 200 to anything. So A METER OVERFLOWS ONLY WHILE SINGLE CALLS VOUCH FOR IT:
+// The meter event stream responds with 200 even to events that it later drops, whereas a single call is validated at
+// once. So A METER'S ITEMS OVERFLOW TO THE STREAM ONLY WHILE RECENT SINGLE CALLS VERIFY THAT STRIPE ACCEPTS THEM:
 //
 //	a single call for the meter        then
 //	is accepted                        its items may overflow for vouchLasts
@@ -20,14 +21,16 @@ import (
 //	is refused for its customer        that customer's don't, until one of them is accepted
 //	is refused for an unknown reason   none do until the next acceptance
 //
-// What was streamed just before a refusal is an exporter.Lapse, and the provider's sums decide about it.
+// Events that were streamed just before a refusal may have been dropped. That period is reported as an exporter.Lapse,
+// and the reconciler later checks its items against Stripe's sums.
 
 const (
-	// vouchLasts is how long an acceptance counts.
+	// vouchLasts is how long after an accepted single call the meter's items may overflow.
 	vouchLasts = 5 * time.Second
-	// validatedWithin is how long the stream is taken to need until it validates an event.
+	// validatedWithin is how long Stripe is assumed to take to validate an event that it got by the stream.
 	validatedWithin = 2 * time.Second
-	// verdictPatience is how long an item of a refused customer waits for the response to that customer's next single call.
+	// verdictPatience is how long an item of a refused customer waits for the response to that customer's next single
+	// call.
 	verdictPatience = time.Second
 	// mostRefused limits the refused customers that are remembered.
 	mostRefused = 10_000
@@ -36,21 +39,21 @@ const (
 // vouching has what the latest single calls say about meters and customers. It is safe for concurrent use.
 type vouching struct {
 	features map[string]Feature
-	lapsed   chan struct{} // has a token if lapses has entries
+	lapsed   chan struct{} // signalled when lapses has entries
 
 	mu        sync.Mutex
-	meters    map[string]*meterRecord // those that add up their events, and have had an acceptance
-	customers map[string]refusedCall  // that Stripe doesn't know
+	meters    map[string]*meterRecord // only meters that add up their events, and have had an accepted call
+	customers map[string]refusedCall  // the latest refusal of each customer that Stripe doesn't know
 	verdict   chan struct{}           // is closed and replaced when customers changes
 	lapses    map[lapseKey]*exporter.Lapse
 
-	byName  map[string]string // as in machine.Overflow; never changed, only replaced
-	validTo time.Time         // byName is right until then; zero after a change
+	byName  map[string]string // cached result of names; never modified, only replaced
+	validTo time.Time         // when byName expires; zero if it is outdated
 }
 
-// meterRecord has the latest single calls of a meter.
+// meterRecord has the results of a meter's latest single calls.
 type meterRecord struct {
-	began, accepted time.Time   // the latest call that was accepted
+	began, accepted time.Time   // when the latest accepted call began and ended
 	refused         refusedCall // the latest refusal, unless a call that began after it was accepted
 }
 
@@ -63,7 +66,7 @@ type refusedCall struct {
 	outcome exporter.Outcome
 }
 
-// lapseKey joins the lapses that one statement can record.
+// lapseKey groups the lapses that one statement can record: those of a meter, for all customers or for listed ones.
 type lapseKey struct {
 	meter  string
 	forAll bool
@@ -80,7 +83,7 @@ func newVouching(features map[string]Feature) *vouching {
 	}
 }
 
-// hear learns from the outcome of a single call.
+// hear records what the outcome of a single call says about its meter and its customer.
 func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) {
 	if !e.cfg.overflows() || ev.Cancel != nil {
 		return
@@ -94,8 +97,9 @@ func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) 
 	}
 }
 
-// accept records an acceptance. It ends only the refusals that came before its call began. A meter that was replaced may
-// have ceased to add up.
+// accept records an accepted single call. That clears only the refusals from before the call began. adds says whether
+// the meter adds up its events. If it doesn't, it is forgotten: it may have been replaced by a meter with another
+// formula.
 func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -124,12 +128,13 @@ func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
 	*m = meterRecord{began: began, accepted: now}
 }
 
-// refuse records a refusal, and the lapse that the first one in a row shows.
+// refuse records a refused single call, and a lapse for the items that were streamed before it. Of consecutive refusals
+// of a whole meter or of an unknown customer, only the first adds a lapse.
 func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	m := v.meters[ev.Meter]
-	if m == nil { // nothing of it has overflowed
+	if m == nil { // no item of this meter has overflowed
 		return
 	}
 	if r.outcome.Code == codeNoSuchCustomer {
@@ -149,7 +154,7 @@ func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
 func (v *vouching) refuseCustomer(ev *payload.Event, r refusedCall) {
 	if _, known := v.customers[ev.Customer]; !known {
 		if len(v.customers) >= mostRefused {
-			clear(v.customers) // their next single calls tell again
+			clear(v.customers) // their next single calls will be refused again, which restores the entries
 		}
 		for meter := range v.meters {
 			v.addLapse(meter, []string{ev.Customer}, r.at.Add(-vouchLasts), r)
@@ -188,7 +193,8 @@ func (v *vouching) addLapse(meter string, customers []string, from time.Time, r 
 		l = &exporter.Lapse{Names: v.namesOf(meter), From: from}
 		v.lapses[key] = l
 	}
-	if len(l.Customers) < mostRefused { // a relay that only drains never takes them
+	// Bound the list: a relay that only calls Drain never collects the lapses.
+	if len(l.Customers) < mostRefused {
 		l.Customers = append(l.Customers, customers...)
 	}
 	l.From = earlier(l.From, from)
@@ -221,7 +227,7 @@ func (v *vouching) namesOf(meter string) []string {
 	return names
 }
 
-// names returns the meter for each name whose items may overflow now.
+// names returns the meters whose items may overflow now, under each name by which a payload can refer to them.
 func (v *vouching) names(now time.Time) map[string]string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -242,11 +248,12 @@ func (v *vouching) names(now time.Time) map[string]string {
 	return v.byName
 }
 
-// withhold returns the outcome of a member that the stream must not get now, or nil. If awaitsCustomer is true, the member's
-// customer is refused, and awaitCustomer may know better.
+// withhold returns the outcome of a member that must not be sent to the stream now, or nil. awaitsCustomer is true if
+// the reason is that Stripe has refused the member's customer. The caller then passes the member to awaitCustomers,
+// which may replace the outcome.
 //
-// An item that the stream may have already has no other way. So only a refusal of its meter holds it back: then a repeat
-// would be dropped, and count as accepted.
+// An item that may have reached the stream already can't change its route. So it is withheld only while Stripe refuses
+// its meter: the stream would then drop the resend, and weir would count it as accepted.
 func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, awaitsCustomer bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -267,11 +274,14 @@ func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, aw
 	return nil, false
 }
 
-// codeUnvouched is the code of an item that was claimed for the stream, and isn't sent there.
+// codeUnvouched is the code of an item that was claimed for the stream, but withheld because single calls haven't
+// verified its meter or customer.
 const codeUnvouched = "unvouched"
 
-// awaitCustomers gives members of refused customers the outcome of the single call that made them overflow, if that is a
-// refusal too, and came after their claim. Otherwise a large backlog would only leave by one item a claim.
+// awaitCustomers waits for the next single call of each member's customer, whom Stripe has refused before. That call is
+// usually in flight already, which is why the member overflowed. If Stripe refuses the customer again after the member
+// was claimed, the member is quarantined with the same reason. If Stripe accepts the call, the member is due at once.
+// Without this, a large backlog of an unknown customer would be quarantined at only one item for each claim.
 func (v *vouching) awaitCustomers(ctx context.Context, members []member, claimed time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, verdictPatience)
 	defer cancel()
