@@ -76,7 +76,7 @@ func TestLaneAwaitsTheAccountOfItsKey(t *testing.T) {
 			for range 2 { // the first check only asks for a sweep
 				db.Exec(t, `SET LOCAL session_replication_role = replica;
 					UPDATE weir.deliveries SET next_attempt_at = now() - interval '1 hour'`)
-				if err := newWatcher(r.Relay).passedOver(t.Context(), r.lanes[0], time.Hour); err != nil {
+				if err := newWatcher(r.Relay).checkOverdue(t.Context(), r.lanes[0], time.Hour); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -16,14 +16,14 @@ import (
 // This file has the relay's audits, which count the items by state and find items that lack one of their two rows. The
 // relays share this work, and coordinate it through weir.audits.
 
-// censusFor is how long after a metrics scrape a relay keeps its counts up to date. A relay that nobody scrapes doesn't
-// query them.
-const censusFor = 10 * time.Minute
+// keepCountsFor is how long after a metrics scrape a relay keeps its counts up to date. A relay that nobody scrapes
+// doesn't query them.
+const keepCountsFor = 10 * time.Minute
 
-// takeCensus gets the counts by state for the metrics of a relay that doesn't read the WAL. It copies them from the
+// copyCounts gets the counts by state for the metrics of a relay that doesn't read the WAL. It copies them from the
 // checkpoint of the relay that does. If they aren't available there, it returns true: auditItems has to count.
-func (r *Relay) takeCensus(ctx context.Context) (count bool) {
-	if r.streaming() == nil || time.Since(time.Unix(r.scraped.Load(), 0)) > censusFor {
+func (r *Relay) copyCounts(ctx context.Context) (count bool) {
+	if r.streaming() == nil || time.Since(time.Unix(r.scraped.Load(), 0)) > keepCountsFor {
 		r.census.Store(nil)
 		return false
 	}
@@ -65,11 +65,11 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if found.Incomplete != (audit.Incomplete{}) && r.halves == (HalvesStatus{}) {
+	if found.Incomplete != (audit.Incomplete{}) && r.incomplete == (HalvesStatus{}) {
 		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
 			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", problem.Codes(delivery.Unstaged, delivery.Orphaned))
 	}
-	r.halves = HalvesStatus(found.Incomplete)
+	r.incomplete = HalvesStatus(found.Incomplete)
 	return nil
 }
 

@@ -19,7 +19,7 @@ func TestPresentCause(t *testing.T) {
 			time.Sleep(time.Second)
 			troubles.failed(log, "stripe", StepSweep, "", errors.New("refused"))
 		}
-		if worst, found := troubles.hindrance(troubledAfter); !found || worst.Error != "refused" {
+		if worst, found := troubles.blockingTrouble(troubledAfter); !found || worst.Error != "refused" {
 			t.Errorf("got %v, %t", worst, found)
 		}
 		for _, trouble := range troubles.list() {
@@ -29,7 +29,7 @@ func TestPresentCause(t *testing.T) {
 		}
 		troubles.works(log, "stripe", StepSweep)
 		troubles.works(log, "stripe", StepClaim)
-		if worst, found := troubles.hindrance(troubledAfter); !found || worst.Step != StepHome {
+		if worst, found := troubles.blockingTrouble(troubledAfter); !found || worst.Step != StepHome {
 			t.Errorf("got %v, %t", worst, found)
 		}
 	})

@@ -19,8 +19,8 @@ import (
 
 // These are the relay's regular checks of the database: its schema, clock, commits and slots.
 
-// compareSchema checks whether somebody has dropped a database object that the relay or its producers need.
-func (r *Relay) compareSchema(ctx context.Context) {
+// checkSchema checks whether somebody has dropped a database object that the relay or its producers need.
+func (r *Relay) checkSchema(ctx context.Context) {
 	if r.config.ties().Missing == nil {
 		return
 	}
@@ -36,8 +36,8 @@ func (r *Relay) compareSchema(ctx context.Context) {
 	}
 }
 
-// named adds the session that holds the lock to err, if a check has failed while waiting for a lock.
-func (r *Relay) named(ctx context.Context, err error) error {
+// withLockHolder adds the session that holds the lock to err, if a check has failed while waiting for a lock.
+func (r *Relay) withLockHolder(ctx context.Context, err error) error {
 	if !locks.IsLocked(err) {
 		return err
 	}
@@ -50,17 +50,17 @@ func (r *Relay) named(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %v: %s", err, holders[0], holders[0].End)
 }
 
-// commitPatience is how long a commit may wait for a synchronous standby before the relay reports a Trouble.
-const commitPatience = 5 * time.Second
+// maxCommitWait is how long a commit may wait for a synchronous standby before the relay reports a Trouble.
+const maxCommitWait = 5 * time.Second
 
 // commits reports a Trouble while commits hang. Reads work even then, so only a successful test commit ends the
 // Trouble.
 func (r *Relay) commits(ctx context.Context, seen machine.Survey) {
 	switch {
-	case seen.Waits > commitPatience:
+	case seen.Waits > maxCommitWait:
 		r.trouble.failed(r.log, "", StepCommit, "commits don't finish", &server.UnacknowledgedError{Standbys: seen.Standbys})
 	case r.trouble.fails("", StepCommit):
-		ctx, cancel := context.WithTimeout(ctx, commitPatience)
+		ctx, cancel := context.WithTimeout(ctx, maxCommitWait)
 		defer cancel()
 		if server.TryCommit(ctx, r.config.Pool) == nil {
 			r.trouble.works(r.log, "", StepCommit)

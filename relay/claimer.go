@@ -32,7 +32,7 @@ type claimer struct {
 	lost        lostClaims
 	overflowing overflowing
 
-	desk            *handover.Desk // offers statements that move rows from an outbox table
+	handovers       *handover.Desk // offers statements that move rows from an outbox table
 	noHandoverUntil time.Time
 
 	calls       context.Context // for claims and their calls; valid during run
@@ -40,8 +40,8 @@ type claimer struct {
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
-	desk := cmp.Or(shared.config.ties().Desks[shared.name], handover.NewDesk())
-	return &claimer{laneShared: shared, sender: sender, settler: settler, desk: desk}
+	handovers := cmp.Or(shared.config.ties().Desks[shared.name], handover.NewDesk())
+	return &claimer{laneShared: shared, sender: sender, settler: settler, handovers: handovers}
 }
 
 // claimed is the result of a claim, on its way to the sender.
@@ -103,7 +103,7 @@ func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 		if c.peers != nil && !c.peers.Await(ctx, c.name, c.standAside) {
 			return nil
 		}
-		if c.turn.StandsBy() {
+		if c.election.StandsBy() {
 			c.standBy(ctx)
 			continue
 		}
@@ -119,7 +119,7 @@ func (c *claimer) awaitPermission(ctx context.Context) *machine.Store {
 // room returns how many items may be claimed at now: none while too many outcomes wait to be saved, and otherwise what
 // the concurrency limit, the rate limit and the circuit breaker allow.
 func (c *claimer) room(now time.Time) schedule.Permit {
-	if c.settler.full() || c.settler.keepsTooMany() {
+	if c.settler.full() || c.settler.tooManyRefused() {
 		return schedule.Permit{}
 	}
 	return c.flow.Room(now)
@@ -141,9 +141,9 @@ func (c *claimer) roomOnBothRoutes(now time.Time) claimRoom {
 }
 
 // isEmpty reports whether nothing may be claimed. While the overflow is open but full, only items that are queued for
-// round-robin may be claimed; turnsWait says whether there are any.
-func (r claimRoom) isEmpty(turnsWait bool) bool {
-	return r.spare == 0 && (r.Items == 0 || r.overflows && !turnsWait)
+// round-robin may be claimed; keysQueued says whether there are any.
+func (r claimRoom) isEmpty(keysQueued bool) bool {
+	return r.spare == 0 && (r.Items == 0 || r.overflows && !keysQueued)
 }
 
 // claimStep says what one call of claimAndSend has done.
@@ -215,8 +215,8 @@ func (c *claimer) claim(ctx context.Context, store *machine.Store, n int) (claim
 		ctx = connect.Patient(ctx, false)
 	}
 	now := time.Now()
-	if c.keysTakeTurns(n, now) {
-		return c.claimInTurn(ctx, store, n)
+	if c.needsRoundRobin(n, now) {
+		return c.claimRoundRobin(ctx, store, n)
 	}
 	work := c.due.Next(n, now)
 	switch {
@@ -327,7 +327,7 @@ func (c *claimer) claimPage(ctx context.Context, store *machine.Store, n int) (c
 func (c *claimer) claimantWithRuns() machine.Claimer {
 	claimant := c.claimant()
 	now := time.Now()
-	if c.ordered() && !c.limits.Once && !c.mustNameItems(now) && !c.refused.unclaimed.Wary(now) {
+	if c.ordered() && !c.limits.Once && !c.mustClaimByID(now) && !c.refused.unclaimed.Wary(now) {
 		claimant.Runs = c.flow.Runs(c.sender.runDepth, now)
 	}
 	return claimant
@@ -406,7 +406,7 @@ func (c *claimer) awaitRoom(ctx, sending context.Context, store *machine.Store, 
 // round-robin, it also returns when the lane has room for them.
 func (c *claimer) awaitWork(ctx context.Context, latest time.Time) {
 	if !c.due.Sorted() {
-		c.due.Await(ctx, latest, c.desk.Offered)
+		c.due.Await(ctx, latest, c.handovers.Offered)
 		return
 	}
 	if soon := time.Now().Add(schedule.ProbeEvery); latest.IsZero() || soon.Before(latest) {

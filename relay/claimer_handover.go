@@ -25,7 +25,7 @@ func (c *claimer) claimHandedOver(ctx context.Context, store *machine.Store, n i
 	if now.Before(c.noHandoverUntil) || c.refused.unclaimed.Wary(now) {
 		return claimed{}, nil
 	}
-	job := c.desk.Take()
+	job := c.handovers.Take()
 	if job == nil {
 		return claimed{}, nil
 	}
@@ -65,6 +65,6 @@ func (c *claimer) claimHandedOver(ctx context.Context, store *machine.Store, n i
 }
 
 func (c *claimer) pauseHandovers() {
-	c.desk.Close()
+	c.handovers.Close()
 	c.noHandoverUntil = time.Now().Add(handoverPause)
 }

@@ -16,9 +16,9 @@ import (
 
 // overflowing is what the claimer remembers between claims that choose routes.
 type overflowing struct {
-	meters        map[string]string // those that could overflow at the latest claim; nil if it was closed
-	turnsWentLast bool
-	turnsWantMore bool // the latest round-robin claim used all free single calls
+	meters              map[string]string // those that could overflow at the latest claim; nil if it was closed
+	roundRobinWentLast  bool
+	roundRobinWantsMore bool // the latest round-robin claim used all free single calls
 }
 
 // overflowRoom returns how many items may be claimed for the stream, and whether claims should choose routes at all. A
@@ -35,7 +35,7 @@ func (c *claimer) overflowRoom(room schedule.Permit, now time.Time) (items int, 
 		c.overflowing.meters = nil
 		return 0, false
 	}
-	if c.settler.full() || c.settler.keepsTooMany() {
+	if c.settler.full() || c.settler.tooManyRefused() {
 		return 0, true
 	}
 	return min(items, c.flow.Fit()), true
@@ -57,20 +57,20 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 		state.meters = map[string]string{}
 	}
 
-	turnsFirst := !state.turnsWentLast || spare == 0
-	state.turnsWentLast = false
-	if turnsFirst && calls > 0 && c.due.Sorted() {
-		wakes := c.chooseInTurn(calls)
-		state.turnsWantMore = len(wakes) == calls
+	roundRobinFirst := !state.roundRobinWentLast || spare == 0
+	state.roundRobinWentLast = false
+	if roundRobinFirst && calls > 0 && c.due.Sorted() {
+		wakes := c.chooseRoundRobin(calls)
+		state.roundRobinWantsMore = len(wakes) == calls
 		if len(wakes) > 0 {
-			state.turnsWentLast = true
+			state.roundRobinWentLast = true
 			return c.claimChosen(ctx, store, wakes)
 		}
 	}
 	if spare == 0 {
 		return claimed{}, nil
 	}
-	if state.turnsWantMore && c.due.Sorted() {
+	if state.roundRobinWantsMore && c.due.Sorted() {
 		calls = 0
 	}
 	overflow := &machine.Overflow{Calls: calls, Busy: c.sender.keys.inFlight(), Meters: state.meters}
@@ -85,10 +85,10 @@ func (c *claimer) claimOverflowing(ctx context.Context, store *machine.Store, ca
 			return err
 		})
 		return got, err
-	case turnsFirst && !c.due.Sorted():
+	case roundRobinFirst && !c.due.Sorted():
 		return c.claimHandedOver(ctx, store, spare, overflow)
 	}
-	return claimed{more: !turnsFirst}, nil
+	return claimed{more: !roundRobinFirst}, nil
 }
 
 // added returns the meters in now whose names were absent from before, or led to another meter there.

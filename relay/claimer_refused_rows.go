@@ -32,8 +32,8 @@ func (s *claimSieving) claimed(items []machine.Item) {
 	s.newestIsRefused = false
 }
 
-// mustNameItems reports whether claims have to list their items by id, so that they can leave out the refused rows.
-func (c *claimer) mustNameItems(now time.Time) bool {
+// mustClaimByID reports whether claims have to list their items by id, so that they can leave out the refused rows.
+func (c *claimer) mustClaimByID(now time.Time) bool {
 	return c.refused.any() || now.Sub(c.sieving.sweepFailed) < sieve.WaryFor
 }
 

@@ -62,11 +62,11 @@ func TestCountsWithoutAStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := build(t, db.URL(), newProvider(), nil)
-	if r.takeCensus(t.Context()) {
+	if r.copyCounts(t.Context()) {
 		t.Error("a relay that nobody scrapes counts")
 	}
 	r.scraped.Store(time.Now().Unix())
-	pgtest.Eventually(t, patience, func() bool { return r.takeCensus(t.Context()) }) // the server frees the slot a moment later
+	pgtest.Eventually(t, patience, func() bool { return r.copyCounts(t.Context()) }) // the server frees the slot a moment later
 	counts := func(rest time.Duration, want int64) {
 		t.Helper()
 		if err := r.auditItems(t.Context(), rest, true); err != nil {

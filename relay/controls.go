@@ -18,9 +18,9 @@ import (
 const (
 	// controlsEvery is how often a relay reads the controls while items are due.
 	controlsEvery = time.Second
-	// wakeLife is how long an operator's request to retry at once may cut a lane's wait short. An idle relay can read
-	// the request much later, and must not end a wait that began after it.
-	wakeLife = 15 * time.Second
+	// retryRequestLasts is how long an operator's request to retry at once may cut a lane's wait short. An idle relay
+	// can read the request much later, and must not end a wait that began after it.
+	retryRequestLasts = 15 * time.Second
 )
 
 // operatorPause is a lane's pause by weir pause, as the relay last read it. It is safe for concurrent use.
@@ -77,7 +77,7 @@ func (l *lane) needsControls(sinceReading time.Duration) bool {
 // wake makes the lane try its due items at once. ago is the time since an operator asked for that.
 func (l *lane) wake(ago time.Duration) {
 	l.due.Sweep(due.RetryOrResume)
-	if ago < wakeLife {
+	if ago < retryRequestLasts {
 		l.flow.RetryNow()
 	}
 }

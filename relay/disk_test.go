@@ -29,10 +29,10 @@ CREATE TRIGGER no_space BEFORE UPDATE ON weir.deliveries FOR EACH ROW EXECUTE FU
 	l.due.Wake(1)
 	overdue := func() string {
 		t.Helper()
-		if err := watcher.passedOver(t.Context(), l, time.Hour); err != nil || !r.trouble.fails("stripe", StepDue) {
+		if err := watcher.checkOverdue(t.Context(), l, time.Hour); err != nil || !r.trouble.fails("stripe", StepDue) {
 			t.Fatalf("want the item found overdue, got %v", err)
 		}
-		return fmt.Sprint(r.trouble.open[place{"stripe", StepDue}])
+		return fmt.Sprint(r.trouble.open[stepKey{"stripe", StepDue}])
 	}
 	if got := overdue(); !strings.Contains(got, "locked") {
 		t.Errorf("before any statement has failed: got %s", got)

@@ -20,7 +20,7 @@ type (
 	claimEnded struct {
 		items        []machine.Item
 		woken, swept int                        // how many were found by wakes and by sweeps; 0 in Pass
-		spent        func(*machine.Item) string // why an item must not be sent, or ""
+		whyExhausted func(*machine.Item) string // why an item must not be sent, or ""
 		during       Interval
 	}
 	// callEnded has the exporter's outcome for each item of a call.

@@ -13,13 +13,13 @@ import (
 // memory while another item with the same key is in flight.
 
 // These constants limit the queues. A key's queue holds as many items as its calls can send within queueSpan, between
-// queueLeast and queueMost. Once all queues together hold queuedMost, none grows beyond queueLeast. Further items are
-// handed back to the table, so that busy keys leave room for the others.
+// minKeyQueue and maxKeyQueue. Once all queues together hold maxQueuedItems, none grows beyond minKeyQueue. Further
+// items are handed back to the table, so that busy keys leave room for the others.
 const (
-	queueSpan  = 250 * time.Millisecond
-	queueLeast = 4
-	queueMost  = 128
-	queuedMost = 4 * schedule.MaxClaim
+	queueSpan      = 250 * time.Millisecond
+	minKeyQueue    = 4
+	maxKeyQueue    = 128
+	maxQueuedItems = 4 * schedule.MaxClaim
 )
 
 // keyQueues holds the items that wait for another item with their key, by key.
@@ -39,9 +39,9 @@ type keyQueue struct {
 // room returns the queue's capacity, including the items that are in it.
 func (q *keyQueue) room() int {
 	if q.took == 0 { // the duration of a call isn't known yet
-		return queueLeast
+		return minKeyQueue
 	}
-	return min(max(int(queueSpan/q.took), queueLeast), queueMost)
+	return min(max(int(queueSpan/q.took), minKeyQueue), maxKeyQueue)
 }
 
 // wait returns the delay for an item that is handed back because the queue is full: the estimated time to send the
@@ -71,7 +71,7 @@ func (k *keyQueues) join(key string, h claimedItem, usual time.Duration) (first 
 		}
 		k.keys[key] = &keyQueue{took: usual}
 		return true, 0
-	case h.pass || len(q.waiting) < q.room() && (len(q.waiting) < queueLeast || k.items < queuedMost):
+	case h.pass || len(q.waiting) < q.room() && (len(q.waiting) < minKeyQueue || k.items < maxQueuedItems):
 		q.waiting = append(q.waiting, h)
 		k.items++
 		return false, 0
@@ -107,11 +107,11 @@ func (k *keyQueues) drain() (waiting []claimedItem) {
 	return waiting
 }
 
-// busy reports whether at least queueLeast items are queued, which suggests that new items have busy keys too.
+// busy reports whether at least minKeyQueue items are queued, which suggests that new items have busy keys too.
 func (k *keyQueues) busy() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.items >= queueLeast
+	return k.items >= minKeyQueue
 }
 
 // anyWaits reports whether an item waits for another with its key.
@@ -161,7 +161,7 @@ func (k *keyQueues) room(key string, usual time.Duration) int {
 		return 1 + (&keyQueue{took: usual}).room()
 	}
 	room := q.room()
-	if len(q.waiting) > room/2 || len(q.waiting) >= queueLeast && k.items >= queuedMost {
+	if len(q.waiting) > room/2 || len(q.waiting) >= minKeyQueue && k.items >= maxQueuedItems {
 		return 0
 	}
 	return room - len(q.waiting)

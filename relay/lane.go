@@ -61,8 +61,8 @@ type laneShared struct {
 	progress  *laneProgress
 	observers *observers // make metrics, hooks, the log and the status from the lane's events
 
-	pause operatorPause // by weir pause
-	turn  *standby.Turn // elects the one relay that sends this lane; nil if several may send at once
+	pause    operatorPause // by weir pause
+	election *standby.Turn // elects the one relay that sends this lane; nil if several may send at once
 }
 
 // relayShared is what a lane gets from its relay.
@@ -141,7 +141,7 @@ func newLane(c LaneConfig, relay *relayShared, store *machine.Store, o *observer
 	}
 	l.claimer = newClaimer(shared, l.sender, l.settler)
 	l.due = l.addTo(relay.dueLanes)
-	l.turn = l.newTurn(c.Exporter)
+	l.election = l.newElection(c.Exporter)
 	return l, nil
 }
 

@@ -62,7 +62,7 @@ func TestRestartWithABacklog(t *testing.T) {
 	progresses(t, func() (int, error) {
 		s, sent := r.Status(), int(min(e.sent.Load(), n))
 		l := s.Lanes[0]
-		if l.Ready > due.Bound || l.Later > due.Bound || l.Held > calls || l.Unsettled > 4*settleBound+calls {
+		if l.Ready > due.Bound || l.Later > due.Bound || l.Held > calls || l.Unsettled > 4*maxSettleBatch+calls {
 			t.Fatalf("more is held than the bounds say: %+v", l)
 		}
 		if time.Since(measured) > 50*time.Millisecond {

@@ -111,7 +111,7 @@ func (l *laneMetrics) on(e event) {
 		for i := range e.items {
 			switch it := &e.items[i]; {
 			case !it.TakenOver:
-			case e.spent(it) == "":
+			case e.whyExhausted(it) == "":
 				l.requeued.Inc()
 			default:
 				l.givenUp.Inc()

@@ -14,9 +14,9 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// setbackEvery is the least time between two log messages about items that were parked for the same reason, or about
-// items that keep failing.
-const setbackEvery = time.Minute
+// itemWarningEvery is the least time between two log messages about items that were parked for the same reason, or
+// about items that keep failing.
+const itemWarningEvery = time.Minute
 
 // notices logs what happens to a lane's items. It limits the rate of its messages, instead of logging one for each
 // item.
@@ -24,12 +24,12 @@ type notices struct {
 	log    *slog.Logger
 	labels codeLabels
 
-	mu        sync.Mutex
-	setbacks  map[setback]*setbacks
-	pauses    map[string]time.Time // when a pause was last logged, by reason
-	paused    bool                 // the current pause was logged
-	elsewhere int64                // count of items that the provider had before this database sent them
-	doubled   time.Time            // when such an item was last logged
+	mu              sync.Mutex
+	parked          map[parkReason]*parkedCount
+	pauses          map[string]time.Time // when a pause was last logged, by reason
+	paused          bool                 // the current pause was logged
+	elsewhere       int64                // count of items that the provider had before this database sent them
+	elsewhereLogged time.Time            // when such an item was last logged
 
 	elsewhereItem int64  // the latest of those items
 	elsewhereKind string // its subject_kind
@@ -56,7 +56,7 @@ func (n *notices) on(e event) {
 	case itemsSettled:
 		if e.state != machine.Accepted && e.state != machine.Pending { // the items are parked
 			for _, id := range e.ids {
-				n.setback(setback{e.state, n.labels.of(e.codes[id])}, id, time.Now())
+				n.noteParked(parkReason{e.state, n.labels.of(e.codes[id])}, id, time.Now())
 			}
 		}
 	case outcomesLate:
@@ -72,58 +72,59 @@ func (n *notices) on(e event) {
 	}
 }
 
-// setback is a reason for which items are parked: the relay stops trying them, and they wait for an operator.
-type setback struct {
+// parkReason is a reason for which items are parked: the relay stops trying them, and they wait for an operator.
+type parkReason struct {
 	state machine.State
 	code  string // the metrics' label for the code, so that the number of reasons is bounded
 }
 
-// setbacks counts the items that were parked for one reason since the last log message about that reason.
-type setbacks struct {
-	told  time.Time
-	items int
-	last  int64
+// parkedCount counts the items that were parked for one reason since the last log message about that reason.
+type parkedCount struct {
+	loggedAt time.Time
+	items    int
+	last     int64
 }
 
-// setback records a parked item. The first item for each reason is logged at once. Those that follow within
-// setbackEvery are only counted, for the next message.
-func (n *notices) setback(kind setback, item int64, now time.Time) {
+// noteParked records a parked item. The first item for each reason is logged at once. Those that follow within
+// itemWarningEvery are only counted, for the next message.
+func (n *notices) noteParked(kind parkReason, item int64, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s := n.setbacks[kind]
+	s := n.parked[kind]
 	if s == nil {
-		if n.setbacks == nil {
-			n.setbacks = map[setback]*setbacks{}
+		if n.parked == nil {
+			n.parked = map[parkReason]*parkedCount{}
 		}
-		s = &setbacks{}
-		n.setbacks[kind] = s
+		s = &parkedCount{}
+		n.parked[kind] = s
 	}
 	s.items++
 	s.last = item
-	n.tell(kind, s, now)
+	n.logParked(kind, s, now)
 }
 
-// flush logs the counts of parked items for each reason whose last message is at least setbackEvery old.
+// flush logs the counts of parked items for each reason whose last message is at least itemWarningEvery old.
 func (n *notices) flush(now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for kind, s := range n.setbacks {
-		n.tell(kind, s, now)
+	for kind, s := range n.parked {
+		n.logParked(kind, s, now)
 	}
 }
 
-// tell logs the items that were parked for one reason, unless the last such message is too recent. mu must be held.
-func (n *notices) tell(kind setback, s *setbacks, now time.Time) {
-	if s.items == 0 || now.Sub(s.told) < setbackEvery {
+// logParked logs the items that were parked for one reason, unless the last such message is too recent. mu must be
+// held.
+func (n *notices) logParked(kind parkReason, s *parkedCount, now time.Time) {
+	if s.items == 0 || now.Sub(s.loggedAt) < itemWarningEvery {
 		return
 	}
 	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
 		"problem", problem.Codes(delivery.Queued, delivery.AlsoQueued))
-	s.told, s.items = now, 0
+	s.loggedAt, s.items = now, 0
 }
 
-// failure logs why calls fail while the lane isn't paused. It logs each cause at most once every sayAgain, and items
-// that keep failing at most once every setbackEvery.
+// failure logs why calls fail while the lane isn't paused. It logs each cause at most once every logAgainAfter, and
+// items that keep failing at most once every itemWarningEvery.
 func (n *notices) failure(e callJudged) {
 	cause := e.Cause
 	failures := []exporter.Health{exporter.Unreachable, exporter.Unauthorized, exporter.Blocked, exporter.Busy}
@@ -136,11 +137,11 @@ func (n *notices) failure(e callJudged) {
 	code := n.labels.of(cause.Code)
 	switch {
 	case e.Paused != "" || e.Isolated: // these have their own messages
-	case e.Stuck && e.at.Sub(n.stuck) >= setbackEvery:
+	case e.Stuck && e.at.Sub(n.stuck) >= itemWarningEvery:
 		n.stuck = e.at
 		n.log.Warn("the provider keeps failing for an item", "item", e.items[0].ID, "code", cause.Code, "detail", cause.Detail,
 			"hint", "weir keeps trying; weir show has its attempts", "problem", delivery.Failing.Code)
-	case e.at.Sub(n.failures[code]) >= sayAgain:
+	case e.at.Sub(n.failures[code]) >= logAgainAfter:
 		if n.failures == nil {
 			n.failures = map[string]time.Time{}
 		}
@@ -157,8 +158,8 @@ func (n *notices) failedCheck(detail string) {
 }
 
 // pause logs when the lane's pauses begin and end. If the provider refuses some items and accepts others, pauses come
-// and go every second. So short pauses are logged at most once every sayAgain. A pause that continues after a probe is
-// always logged.
+// and go every second. So short pauses are logged at most once every logAgainAfter. A pause that continues after a
+// probe is always logged.
 func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -170,7 +171,7 @@ func (n *notices) pause(after schedule.News, probe bool, now time.Time) {
 			n.paused = false
 		}
 		return
-	case after.Was == after.Paused && (n.paused || !probe), known && now.Sub(last) < sayAgain && !probe:
+	case after.Was == after.Paused && (n.paused || !probe), known && now.Sub(last) < logAgainAfter && !probe:
 		return
 	}
 	n.logPause(after.Paused, after.Cause.Code, after.Cause.Detail, now)
@@ -203,8 +204,8 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 		n.elsewhere++
 		n.elsewhereItem = items[i].ID
 		n.elsewhereKind = items[i].SubjectKind
-		if n.doubled.IsZero() || now.Sub(n.doubled) >= sayAgain {
-			n.doubled = now
+		if n.elsewhereLogged.IsZero() || now.Sub(n.elsewhereLogged) >= logAgainAfter {
+			n.elsewhereLogged = now
 			n.log.Error("another database has sent an item with the same identity", "item", items[i].ID, "identifier", items[i].Identifier(),
 				"hint", sentElsewhereHint(items[i].SubjectKind), "problem", delivery.SentElsewhere.Code)
 		}
@@ -214,9 +215,9 @@ func (n *notices) duplicates(items []machine.Item, outcomes []exporter.Outcome, 
 // windowStart finds the beginning of a window in the subject_ref of its items.
 var windowStart = regexp.MustCompile(`/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/`)
 
-// lostEchoes is how long after a loss of commits, as in a failover, any new item may be a repeat of a lost one. The
-// part "exposed" of machine/sql/history.sql uses the same time.
-const lostEchoes = 15 * time.Minute
+// lostRepeatsWithin is how long after a loss of commits, as in a failover, any new item may be a repeat of a lost one.
+// The part "exposed" of machine/sql/history.sql uses the same time.
+const lostRepeatsWithin = 15 * time.Minute
 
 // repeatsLostHistory reports whether commits that this database has lost, as in a failover, explain why the provider
 // already had an item. The item is then in doubt, and is no sign of a running clone. There are two such cases:
@@ -229,7 +230,7 @@ func repeatsLostHistory(it *machine.Item) bool {
 	if it.LostUntil.IsZero() {
 		return false
 	}
-	if it.InsertedAt.Before(it.LostUntil.Add(lostEchoes)) && !it.ClearedAt.After(it.InsertedAt) {
+	if it.InsertedAt.Before(it.LostUntil.Add(lostRepeatsWithin)) && !it.ClearedAt.After(it.InsertedAt) {
 		return true
 	}
 	start := windowStart.FindStringSubmatch(it.SubjectRef)

@@ -8,12 +8,12 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/due"
 )
 
-// passedOver checks for overdue items. If their wakes were lost, a sweep finds them. If the sweep can't claim them
-// either, and the lane claims nothing else, passedOver reports a Trouble. No statement fails in that case, so nothing
+// checkOverdue checks for overdue items. If their wakes were lost, a sweep finds them. If the sweep can't claim them
+// either, and the lane claims nothing else, checkOverdue reports a Trouble. No statement fails in that case, so nothing
 // else would reveal the problem.
-func (w *watcher) passedOver(ctx context.Context, l *lane, oldest time.Duration) error {
+func (w *watcher) checkOverdue(ctx context.Context, l *lane, oldest time.Duration) error {
 	// In these cases the lane claims nothing on purpose.
-	if l.pause.active() || l.turn.StandsBy() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) {
+	if l.pause.active() || l.election.StandsBy() || l.sender.awaitsAccount() || l.trouble.fails(l.name, StepPlace) {
 		l.trouble.works(l.log, l.name, StepDue)
 		return nil
 	}

@@ -34,9 +34,9 @@ type overflow struct {
 	added  chan struct{} // signalled when items may be waiting for a batch
 	wanted chan struct{} // wakes the job that opens the overflow
 
-	answered moment // when a batch was last accepted
-	noted    moment // when the use of the stream was last recorded in the database
-	heeded   moment // when the database was last asked whether a relay was denied the error reports
+	answered       moment // when a batch was last accepted
+	useRecorded    moment // when the use of the stream was last recorded in the database
+	reportsChecked moment // when the database was last asked whether a relay was denied the error reports
 
 	mu        sync.Mutex
 	running   bool // set only during Relay.Run; Drain and Pass don't use the overflow
@@ -56,11 +56,11 @@ type streamedItem struct {
 }
 
 const (
-	// overflowMost limits the items that wait for a batch.
-	overflowMost = schedule.MaxClaim
-	// overflowPatience is how long a batch may hang, while no other batch is accepted, before the overflow closes. It
+	// maxOverflowItems limits the items that wait for a batch.
+	maxOverflowItems = schedule.MaxClaim
+	// overflowHangsAfter is how long a batch may hang, while no other batch is accepted, before the overflow closes. It
 	// is short because each item that is sent meanwhile starts its horizon.
-	overflowPatience = 3 * time.Second
+	overflowHangsAfter = 3 * time.Second
 	// overflowPause is the longest time between two checks of a closed stream, and between two claims of an item that
 	// must be sent again by the stream.
 	overflowPause = 2 * schedule.FirstPause
@@ -85,7 +85,7 @@ func (o *overflow) room() (items int, open bool) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return max(0, overflowMost-len(o.waiting)), o.open && o.reports.works
+	return max(0, maxOverflowItems-len(o.waiting)), o.open && o.reports.works
 }
 
 // state returns whether the overflow is open, and its latest failure, for the lane's status.
@@ -224,10 +224,10 @@ func (o *overflow) send(batch []streamedItem) {
 	calling, cancel := context.WithTimeout(ctx, o.limits.Timeout)
 	defer cancel()
 	began := time.Now()
-	hangs := time.AfterFunc(overflowPatience, func() {
+	hangs := time.AfterFunc(overflowHangsAfter, func() {
 		defer crash.End()
 		if o.answered.get().Before(began) {
-			o.close("no response in "+overflowPatience.String(), 0)
+			o.close("no response in "+overflowHangsAfter.String(), 0)
 		}
 	})
 	outcomes := s.deliverTo(calling, o.stream, items)
@@ -235,7 +235,7 @@ func (o *overflow) send(batch []streamedItem) {
 	e := s.endCall(ctx, items, outcomes, on, Interval{began, time.Now()})
 	s.observers.emit(callJudged{e, o.learn(items, outcomes)})
 	s.finish(items, outcomes)
-	o.keepReportsRead(ctx)
+	o.maintainReportsAccess(ctx)
 }
 
 // learn closes the overflow if a batch has failed as a whole. Items that provably never reached the stream become due

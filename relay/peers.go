@@ -49,7 +49,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 	for _, l := range h.relay.lanes {
 		lane := lanes[l.name]
 		lane.Takeover = takeover.Offer(lock, l.takeoverDelay())
-		lane.Turn = l.turn.Offer()
+		lane.Turn = l.election.Offer()
 		lane.Waits = l.waits()
 		lane.Elsewhere = l.observers.notices.sentElsewhere()
 		lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()
@@ -63,7 +63,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 func (h presenceHost) Saw(me home.Relay, others []home.Relay) {
 	h.relay.home.Saw(others)
 	for _, l := range h.relay.lanes {
-		l.turn.Saw(me, others)
+		l.election.Saw(me, others)
 	}
 }
 
@@ -97,7 +97,7 @@ func (h presenceHost) ClaimedIn() string { return h.relay.home.ClaimedIn() }
 // waits returns why the lane's items wait, and what to do, or "" if they don't.
 func (l *lane) waits() string {
 	var why []string
-	if t, found := l.trouble.hindrance(troubledAfter); found && (t.Lane == "" || t.Lane == l.name) {
+	if t, found := l.trouble.blockingTrouble(troubledAfter); found && (t.Lane == "" || t.Lane == l.name) {
 		why = append(why, "can't send: "+t.String())
 	}
 	if t, found := l.trouble.of(l.name, StepRow); found {
@@ -106,7 +106,7 @@ func (l *lane) waits() string {
 	if len(why) > 0 {
 		return strings.Join(why, "; and it ")
 	}
-	if l.turn.StandsBy() { // another relay sends the lane, so no item waits for this one
+	if l.election.StandsBy() { // another relay sends the lane, so no item waits for this one
 		return ""
 	}
 	if why := l.sender.old.Waits(); why != "" {

@@ -15,7 +15,7 @@ import (
 // The cause may be a constraint, a trigger or a lock. A statement that hangs for 3 to 5 seconds counts as failed. Only
 // the refused item waits, and weir doctor names it with the cause. If the database refuses an outcome, the relay keeps
 // the outcome in memory and renews the item's lease. If the relay stops meanwhile, the item is sent once more, with the
-// same identifier. When unwrittenMost outcomes are refused, the lane stops claiming.
+// same identifier. When maxUnwritten outcomes are refused, the lane stops claiming.
 type refusedRows struct {
 	unclaimed *sieve.Sieve[due.Wake]   // items whose claims have failed; the claimer retries them
 	unwritten *sieve.Sieve[settlement] // outcomes that couldn't be saved; the settler retries them

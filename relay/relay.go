@@ -39,9 +39,9 @@ type Relay struct {
 	census   atomic.Pointer[census] // for the metrics while the relay doesn't read the WAL; nil if unknown
 	compared atomic.Bool            // the latest audit for incomplete items has succeeded
 
-	mu        sync.Mutex
-	halves    HalvesStatus
-	forgotten []checkpoint.ForgottenSlot
+	mu         sync.Mutex
+	incomplete HalvesStatus
+	forgotten  []checkpoint.ForgottenSlot
 }
 
 // census has the counts of items by state, for a relay that doesn't read the WAL and so can't maintain them itself.

@@ -20,7 +20,7 @@ import (
 // outcomes are written, and unsent items handed back; the last checkpoint is written, and its WAL position confirmed to
 // the server; replication ends.
 func (r *Relay) Run(ctx context.Context) error {
-	if err := r.greet(ctx); err != nil {
+	if err := r.checkCredentials(ctx); err != nil {
 		return err
 	}
 	pool, follows := r.config.Pool.(*connect.Pool)
@@ -38,9 +38,9 @@ func (r *Relay) Run(ctx context.Context) error {
 	jobs = append(jobs, r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob())
 
 	for _, l := range r.lanes {
-		if l.turn != nil {
-			l.turn.Join()
-			jobs = append(jobs, l.turn.Job())
+		if l.election != nil {
+			l.election.Join()
+			jobs = append(jobs, l.election.Job())
 		}
 	}
 
@@ -77,12 +77,12 @@ func (r *Relay) Run(ctx context.Context) error {
 		lanes.Go(func() { l.sender.old.Run(claiming) })
 	}
 	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
-	lanes.Go(func() { r.welcome(claiming) })
+	lanes.Go(func() { r.notifyReady(claiming) })
 
 	<-claiming.Done()
 	r.stopping.Store(true)
 	for _, l := range r.lanes {
-		l.turn.Leave()
+		l.election.Leave()
 	}
 	lanes.Wait()
 	stopStream()
@@ -107,8 +107,8 @@ func (r *Relay) serverChanged() {
 	r.takeover.ConnectionLost()
 }
 
-// welcome calls OnReady when every lane has reached the database.
-func (r *Relay) welcome(ctx context.Context) {
+// notifyReady calls OnReady when every lane has reached the database.
+func (r *Relay) notifyReady(ctx context.Context) {
 	for _, l := range r.lanes {
 		select {
 		case <-ctx.Done():
@@ -121,9 +121,9 @@ func (r *Relay) welcome(ctx context.Context) {
 	}
 }
 
-// greet returns an error if the database refuses the pool's credentials. If the database doesn't respond, greet returns
-// nil, and the lanes keep trying.
-func (r *Relay) greet(ctx context.Context) error {
+// checkCredentials returns an error if the database refuses the pool's credentials. If the database doesn't respond,
+// checkCredentials returns nil, and the lanes keep trying.
+func (r *Relay) checkCredentials(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := r.config.Pool.Ping(ctx); refused(err) {
@@ -132,8 +132,8 @@ func (r *Relay) greet(ctx context.Context) error {
 	return nil
 }
 
-// followAgain is the pause before replication is tried again after an error that an operator has to fix.
-const followAgain = time.Minute
+// replicationRetryPause is the pause before replication is tried again after an error that an operator has to fix.
+const replicationRetryPause = time.Minute
 
 // follow keeps replication running. While that isn't possible, the relay polls and reports a Trouble. If the server
 // refuses credentials that have never worked, follow returns the error instead: the relay has just been started, so
@@ -148,7 +148,7 @@ func (r *Relay) follow(ctx context.Context) error {
 			return err
 		}
 		r.trouble.failed(r.log, "", StepStream, "not streaming; polling instead", err)
-		if wait(ctx, followAgain); ctx.Err() != nil {
+		if wait(ctx, replicationRetryPause); ctx.Err() != nil {
 			return nil
 		}
 	}

@@ -38,7 +38,7 @@ type sender struct {
 }
 
 func newSender(shared *laneShared, e exporter.Exporter, old *olditems.Keeper, settler *settler) *sender {
-	s := &sender{laneShared: shared, settler: settler, exporter: e, old: old, runDepth: 1, runTime: runLongest}
+	s := &sender{laneShared: shared, settler: settler, exporter: e, old: old, runDepth: 1, runTime: maxRunTime}
 	s.account.news = make(chan struct{}, 1)
 	if keyed, ok := e.(exporter.Keyed); ok {
 		s.key = keyed.Key
@@ -66,7 +66,7 @@ type lease struct {
 func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 	now := time.Now()
 	s.flow.Claimed(c.items)
-	s.observers.emit(claimEnded{items: c.items, woken: c.woken, swept: c.swept, spent: s.spent, during: Interval{c.began, now}})
+	s.observers.emit(claimEnded{items: c.items, woken: c.woken, swept: c.swept, whyExhausted: s.whyExhausted, during: Interval{c.began, now}})
 	ready := c.items[:0]
 	for i := range c.items {
 		it := &c.items[i] // a pointer, since a copy would escape to the heap
@@ -102,7 +102,7 @@ func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) 
 			return outcome, true
 		}
 	}
-	if why := s.spent(it); why != "" {
+	if why := s.whyExhausted(it); why != "" {
 		return exhausted(why), true
 	}
 	return exporter.Outcome{}, false
@@ -111,8 +111,8 @@ func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) 
 // unrepeatable reports whether an item may already have arrived at a receiver that doesn't ignore duplicates.
 func (s *sender) unrepeatable(it *machine.Item) bool { return s.limits.Once && it.TakenOver }
 
-// spent returns why a claimed item must never be sent again, or "".
-func (s *sender) spent(it *machine.Item) string {
+// whyExhausted returns why a claimed item must never be sent again, or "".
+func (s *sender) whyExhausted(it *machine.Item) string {
 	if s.unrepeatable(it) {
 		return "repeat is false"
 	}

@@ -38,13 +38,13 @@ func (s *sender) call(ctx context.Context, key string, items []machine.Item, on 
 	ended := schedule.Call{Key: key, Domain: domain(key, &items[0]), Probe: on.probe, Follows: s.flow.LatestRefusal()}
 	start := time.Now()
 	var outcomes []exporter.Outcome
-	if s.waitsOut(key, on) {
+	if s.getsFullTimeout(key, on) {
 		outcomes = s.deliverChecked(calling, items, on)
 	} else {
 		outcomes, ended.Hung = s.deliverKeyed(calling, items, on, start)
 	}
 	ended.Took = time.Since(start)
-	if s.mayExcuse(&outcomes[0]) {
+	if s.mayWaiveAttempt(&outcomes[0]) {
 		ended.Enqueued = on.began.Add(items[0].InsertedAt.Sub(items[0].ClaimedAt))
 	}
 	e := s.endCall(ctx, items, outcomes, on, Interval{start, start.Add(ended.Took)})
@@ -69,7 +69,7 @@ func lateOutcomes(items int) []exporter.Outcome {
 
 // endCall finalizes the outcomes of a call, and tells the observers.
 func (s *sender) endCall(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease, during Interval) callEnded {
-	s.heedPeers(ctx, items, outcomes, on)
+	s.adjustForPeers(ctx, items, outcomes, on)
 	for i := range items {
 		items[i].Took = during.Duration()
 	}
@@ -93,7 +93,7 @@ func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lea
 		news = s.flow.LearnItems(c, e.items, e.outcomes, e.at)
 	}
 	if !news.Overloaded {
-		s.tried(c.Key, e.items, e.outcomes)
+		s.noteCalled(c.Key, e.items, e.outcomes)
 	}
 	s.observers.emit(callJudged{e, news})
 	switch {
@@ -108,8 +108,8 @@ func (s *sender) judge(ctx context.Context, c schedule.Call, e callEnded, on lea
 // bills reports whether the destination is a billing provider. Those ignore duplicates.
 func (s *sender) bills() bool { return s.old != nil }
 
-// waitsOut reports whether a call gets its whole timeout, even if it seems to hang.
-func (s *sender) waitsOut(key string, on lease) bool {
+// getsFullTimeout reports whether a call gets its whole timeout, even if it seems to hang.
+func (s *sender) getsFullTimeout(key string, on lease) bool {
 	if !s.bills() || !s.keyed() || s.limits.Once || on.pass {
 		return true
 	}
@@ -124,10 +124,10 @@ const (
 	codeBadAnswer = "exporter_answer"
 )
 
-// mayExcuse reports whether a failure may go uncounted on the mere suspicion that the provider is down. It may not if
-// the exporter has a bug, which is no outage. Nor may it if the policy allows only one attempt, since that user wants
-// no second attempt based on a guess.
-func (s *sender) mayExcuse(o *exporter.Outcome) bool {
+// mayWaiveAttempt reports whether a failure may go uncounted on the mere suspicion that the provider is down. It may
+// not if the exporter has a bug, which is no outage. Nor may it if the policy allows only one attempt, since that user
+// wants no second attempt based on a guess.
+func (s *sender) mayWaiveAttempt(o *exporter.Outcome) bool {
 	return o.Code != codePanic && o.Code != codeBadAnswer && s.store.Policy().MaxAttempts > 1
 }
 
@@ -136,8 +136,8 @@ func failed(o *exporter.Outcome) bool {
 	return o.Health != exporter.Healthy && (o.Health != exporter.NotCalled || o.Code == codeTimeout)
 }
 
-// tried tells package due for which tenants a call has succeeded or failed, which affects their round-robin order.
-func (s *sender) tried(key string, items []machine.Item, outcomes []exporter.Outcome) {
+// noteCalled tells package due for which tenants a call has succeeded or failed, which affects their round-robin order.
+func (s *sender) noteCalled(key string, items []machine.Item, outcomes []exporter.Outcome) {
 	for i := range items {
 		// A batch often has consecutive items of one tenant. Only the last of those counts.
 		if i+1 == len(items) || items[i+1].TenantKey != items[i].TenantKey {

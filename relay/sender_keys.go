@@ -55,7 +55,7 @@ func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, 
 			s.handBack(h, 0, "the calls before it have failed, or become slow")
 			continue
 		}
-		key, first, delay := s.lineUp(ctx, h)
+		key, first, delay := s.admitOrQueue(ctx, h)
 		deferred = max(deferred, delay)
 		if first {
 			s.flow.TakeSlot()
@@ -65,9 +65,9 @@ func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, 
 	return deferred
 }
 
-// lineUp reports whether the caller should send an item now. If not, lineUp has queued the item behind its key, or
-// handed it back. deferred is the item's delay if it was handed back because its key's queue is full.
-func (s *sender) lineUp(ctx context.Context, h claimedItem) (key string, first bool, deferred time.Duration) {
+// admitOrQueue reports whether the caller should send an item now. If not, admitOrQueue has queued the item behind its
+// key, or handed it back. deferred is the item's delay if it was handed back because its key's queue is full.
+func (s *sender) admitOrQueue(ctx context.Context, h claimedItem) (key string, first bool, deferred time.Duration) {
 	key = s.keyOf(&h.item)
 	if !s.admits(key, &h) {
 		return key, false, 0
@@ -92,8 +92,8 @@ func (s *sender) lineUp(ctx context.Context, h claimedItem) (key string, first b
 // if the lane is paused, the waiting items are handed back.
 func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 	defer s.flow.FreeSlot()
-	for turns := append(make([]keyedItem, 0, 2), first); len(turns) > 0; turns = slices.Delete(turns, 0, 1) {
-		sent := turns[0]
+	for ready := append(make([]keyedItem, 0, 2), first); len(ready) > 0; ready = slices.Delete(ready, 0, 1) {
+		sent := ready[0]
 		began := time.Now()
 		items := []machine.Item{sent.item}
 		outcomes := s.call(ctx, sent.key, items, sent.lease)
@@ -110,13 +110,13 @@ func (s *sender) sendKey(ctx context.Context, first keyedItem) {
 			}
 			yields := !sent.pass && (paused != "" || fails)
 			if next, more := s.nextOfKey(sent.key, time.Since(began), yields); more {
-				turns = append(turns, keyedItem{key: sent.key, claimedItem: next})
+				ready = append(ready, keyedItem{key: sent.key, claimedItem: next})
 			}
 		}
 		for _, it := range followers {
 			h := claimedItem{lease: sent.lease, item: it}
-			if key, first, _ := s.lineUp(ctx, h); first {
-				turns = append(turns, keyedItem{key: key, claimedItem: h})
+			if key, first, _ := s.admitOrQueue(ctx, h); first {
+				ready = append(ready, keyedItem{key: key, claimedItem: h})
 			}
 		}
 	}

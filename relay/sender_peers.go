@@ -10,11 +10,11 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// heedPeers adjusts the outcomes of a call for the other relays, before they are saved. Relays may differ in mapping or
-// version, so an item is quarantined only if every relay that might send it has refused it. Otherwise it is handed
-// back. The list of relays must have been read after the item's claim. heedPeers also records the lane's destination
-// when an item in live mode is accepted.
-func (s *sender) heedPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
+// adjustForPeers adjusts the outcomes of a call for the other relays, before they are saved. Relays may differ in
+// mapping or version, so an item is quarantined only if every relay that might send it has refused it. Otherwise it is
+// handed back. The list of relays must have been read after the item's claim. adjustForPeers also records the lane's
+// destination when an item in live mode is accepted.
+func (s *sender) adjustForPeers(ctx context.Context, items []machine.Item, outcomes []exporter.Outcome, on lease) {
 	if s.peers == nil {
 		return
 	}

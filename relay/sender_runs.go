@@ -26,9 +26,9 @@ import (
 //   - If an earlier item of the key commits late, or is released from a hold, a run that has begun may continue
 //     concurrently with that item for up to a second.
 
-// runLongest is how long a run may keep its slot. A run is sized to take a quarter of that, so this limit only ends
+// maxRunTime is how long a run may keep its slot. A run is sized to take a quarter of that, so this limit only ends
 // runs whose calls have become slow. Like every call, the calls of a run also end before their lease does.
-const runLongest = time.Second
+const maxRunTime = time.Second
 
 // runs links the items of one claim into runs. It doesn't change once a call has begun.
 type runs struct {
@@ -87,7 +87,7 @@ func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome,
 	for i := range items {
 		before, together := unbroken[items[i].Follows]
 		if together && !before {
-			excuse(&items[i], &outcomes[i])
+			waiveAttempt(&items[i], &outcomes[i])
 		}
 		unbroken[items[i].ID] = outcomes[i].Kind == exporter.Accepted && (before || !together)
 	}
@@ -118,9 +118,9 @@ func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome,
 
 const whyBroken = "an item before it in its line wasn't accepted"
 
-// excuse changes the outcome of an item whose predecessor in the same batch has failed. The item's attempt doesn't
-// count, and it is due as soon as it is first in its line. If it may have arrived, its horizon still begins.
-func excuse(it *machine.Item, o *exporter.Outcome) {
+// waiveAttempt changes the outcome of an item whose predecessor in the same batch has failed. The item's attempt
+// doesn't count, and it is due as soon as it is first in its line. If it may have arrived, its horizon still begins.
+func waiveAttempt(it *machine.Item, o *exporter.Outcome) {
 	switch {
 	case o.Kind != exporter.Retry:
 	case o.Cost == machine.Unsent:

@@ -52,7 +52,7 @@ func (s *settler) add(items []machine.Item, outcomes []exporter.Outcome) {
 }
 
 // full reports whether so many outcomes wait that claims have to wait too.
-func (s *settler) full() bool { return s.outcomes.depth() >= 4*settleBound }
+func (s *settler) full() bool { return s.outcomes.depth() >= 4*maxSettleBatch }
 
 // run writes outcomes until noMore is closed and all are written. If ctx ends first, the remaining items stay leased.
 // awaited says that the caller waits for the outcomes to be saved, so they aren't delayed to form larger batches.
@@ -166,7 +166,7 @@ func (s *settler) lingers(awaited bool) bool {
 // because the database refuses some of their rows. It retries until the database responds. That is harmless, since the
 // fencing token keeps an outcome from being applied twice.
 func (s *settler) write(ctx context.Context, batch []settlement) (left []settlement) {
-	store, batch := s.ofThisHistory(batch)
+	store, batch := s.forCurrentHistory(batch)
 	if len(batch) == 0 {
 		return nil
 	}
@@ -198,10 +198,10 @@ func (s *settler) write(ctx context.Context, batch []settlement) (left []settlem
 	}
 }
 
-// ofThisHistory returns the store with which to settle, and the outcomes whose items were claimed in that store's
+// forCurrentHistory returns the store with which to settle, and the outcomes whose items were claimed in that store's
 // history (timeline). It discards the others, which were claimed before a failover or a restore. The new timeline may
 // have issued their tokens again, so their outdated claims could look current.
-func (s *settler) ofThisHistory(batch []settlement) (*machine.Store, []settlement) {
+func (s *settler) forCurrentHistory(batch []settlement) (*machine.Store, []settlement) {
 	store := s.withHorizon(s.home.Current())
 	foreign := func(one settlement) bool { return store == nil || one.item.History != store.Home().History }
 	if !slices.ContainsFunc(batch, foreign) {
@@ -217,7 +217,7 @@ func (s *settler) ofThisHistory(batch []settlement) (*machine.Store, []settlemen
 // left has the outcomes that remain unsaved, because their statement failed or skipped them, and failure is the cause.
 // err is set instead if the problem isn't particular rows: no settle works at all.
 func (s *settler) tryWrite(ctx context.Context, store *machine.Store, batch []settlement, first bool, run runner) (left []settlement, failure, err error) {
-	changed, failure := s.writeBatch(ctx, byKind(batch, s.store.Policy()).told(s.reportsDuplicates), run)
+	changed, failure := s.writeBatch(ctx, byKind(batch, s.store.Policy()).markNew(s.reportsDuplicates), run)
 	if failure == nil && changed == len(batch) {
 		return nil, nil, nil
 	}
@@ -240,7 +240,7 @@ func (s *settler) tryWrite(ctx context.Context, store *machine.Store, batch []se
 	stale := len(batch) - changed - len(left)
 	// A statement whose reply was lost may have saved outcomes, which would look stale here. So ask the database.
 	if stale > 0 && (!first || failure != nil) {
-		stale = s.countOvertaken(ctx, store, batch)
+		stale = s.countReclaimed(ctx, store, batch)
 	}
 	if stale > 0 {
 		s.observers.emit(outcomesLate(stale))
@@ -265,9 +265,9 @@ func (s *settler) writeBatch(ctx context.Context, batch *settleBatch, run runner
 	return changed, err
 }
 
-// countOvertaken returns how many items of a batch were claimed again. The number is only for metrics and the log, so
+// countReclaimed returns how many items of a batch were claimed again. The number is only for metrics and the log, so
 // after an error it is 0.
-func (s *settler) countOvertaken(ctx context.Context, store *machine.Store, batch []settlement) int {
+func (s *settler) countReclaimed(ctx context.Context, store *machine.Store, batch []settlement) int {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 	defer cancel()
 	n, err := store.Overtaken(ctx, claims(batch))

@@ -63,9 +63,9 @@ func undoesClaim(item *machine.Item, o *exporter.Outcome) bool {
 	return item.FirstAttempt || item.Untried && o.Wait.Reason != ""
 }
 
-// told sets Acceptance.New for each accepted item that the destination didn't call a duplicate, provided that the
+// markNew sets Acceptance.New for each accepted item that the destination didn't call a duplicate, provided that the
 // destination reports duplicates. A provider's stream never does.
-func (s *settleBatch) told(recognises bool) *settleBatch {
+func (s *settleBatch) markNew(recognises bool) *settleBatch {
 	for i := range s.accept {
 		s.accept[i].New = recognises && !s.streamed[i] && !s.accept[i].Duplicate
 	}

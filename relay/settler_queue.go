@@ -9,8 +9,8 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// settleBound is the largest number of items in one settle.
-const settleBound = 1000
+// maxSettleBatch is the largest number of items in one settle.
+const maxSettleBatch = 1000
 
 // settleEnough is the number of queued outcomes at which a settle begins without waiting for more.
 const settleEnough = 64
@@ -86,7 +86,7 @@ func (q *settleQueue) linger() bool {
 func (q *settleQueue) take() []settlement {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n := min(len(q.waiting), settleBound)
+	n := min(len(q.waiting), maxSettleBatch)
 	clear(q.taken)
 	q.taken = append(q.taken[:0], q.waiting[:n]...)
 	q.waiting = slices.Delete(q.waiting, 0, n)

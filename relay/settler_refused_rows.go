@@ -13,14 +13,14 @@ import (
 
 // This file retries the outcomes that the database has refused, which wait in the sieve (see refusedRows).
 
-// unwrittenMost is how many outcomes the database may refuse before the lane stops claiming. The limit is needed
+// maxUnwritten is how many outcomes the database may refuse before the lane stops claiming. The limit is needed
 // because they are kept in memory.
-const unwrittenMost = 50_000
+const maxUnwritten = 50_000
 
-// keepsTooMany reports whether the database refuses so many outcomes that the lane may claim no more.
-func (s *settler) keepsTooMany() bool {
+// tooManyRefused reports whether the database refuses so many outcomes that the lane may claim no more.
+func (s *settler) tooManyRefused() bool {
 	unwritten, _ := s.refused.unwritten.Size()
-	return unwritten >= unwrittenMost
+	return unwritten >= maxUnwritten
 }
 
 // writeNextPart retries the next group of outcomes from the sieve, and reports whether one was due.
@@ -29,12 +29,12 @@ func (s *settler) writeNextPart(ctx context.Context) bool {
 		return false
 	}
 	unwritten := s.refused.unwritten
-	part := unwritten.Next(settleBound, time.Now())
+	part := unwritten.Next(maxSettleBatch, time.Now())
 	if part == nil {
 		return false
 	}
 	began := time.Now()
-	store, batch := s.ofThisHistory(part.Rows)
+	store, batch := s.forCurrentHistory(part.Rows)
 	left, failure := s.tryPart(ctx, store, batch, part.Patience())
 	unwritten.Tried(part, left, fetch.Wrap("its outcome can't be written", failure), began, time.Now())
 	s.observers.emit(settleEnded{batch: part.Rows, waiting: left, began: began})

@@ -17,8 +17,8 @@ import (
 // This file connects a lane to package standby, which elects one relay at a time to send to an account. The other
 // relays stand by.
 
-// newTurn returns the lane's part in that election, or nil if the exporter allows several relays to send at once.
-func (l *lane) newTurn(e exporter.Exporter) *standby.Turn {
+// newElection returns the lane's part in that election, or nil if the exporter allows several relays to send at once.
+func (l *lane) newElection(e exporter.Exporter) *standby.Turn {
 	if exclusive, ok := e.(exporter.Exclusive); !ok || !exclusive.Exclusive() {
 		return nil
 	}
@@ -85,10 +85,10 @@ func (l standbyLane) TurnChanged() {
 // standBy waits while another relay sends the lane, or until ctx ends. It discards wakes meanwhile, since a sweep
 // afterwards finds the items that are left.
 func (c *claimer) standBy(ctx context.Context) {
-	if offer := c.turn.Offer(); offer != nil && offer.Unable && c.calls != nil {
+	if offer := c.election.Offer(); offer != nil && offer.Unable && c.calls != nil {
 		c.cancelCalls() // otherwise the calls would keep their items until they time out
 	}
-	for c.turn.StandsBy() && ctx.Err() == nil {
+	for c.election.StandsBy() && ctx.Err() == nil {
 		c.standAside()
 		// The role may have passed to another relay during a failover, which can leave this relay with lost claims.
 		if store := c.home.Current(); store != nil {
@@ -97,10 +97,10 @@ func (c *claimer) standBy(ctx context.Context) {
 			}
 		}
 		if c.due.Discard() {
-			c.turn.SawItems()
+			c.election.SawItems()
 		}
 		wait(ctx, standbyPause)
-		if c.turn.StandsBy() {
+		if c.election.StandsBy() {
 			c.due.Await(ctx, time.Time{}, nil)
 		}
 	}
@@ -114,5 +114,5 @@ const standbyPause = 20 * time.Millisecond
 // StandsBy reports whether the relay leaves a lane to another one for now. It is safe for concurrent use.
 func (r *Relay) StandsBy(lane string) bool {
 	l := r.laneNamed(lane)
-	return l != nil && l.turn.StandsBy()
+	return l != nil && l.election.StandsBy()
 }

@@ -205,7 +205,7 @@ func TestSenderStaysInAnOutageForAll(t *testing.T) {
 	b.down.Store(false)
 	eventually(t, db.Pool(), map[machine.State]int{machine.Accepted: 20})
 	pgtest.Eventually(t, patience, func() error {
-		if offer := first.lanes[0].turn.Offer(); offer.Unable || offer.Term != 0 {
+		if offer := first.lanes[0].election.Offer(); offer.Unable || offer.Term != 0 {
 			return fmt.Errorf("the first relay offers %+v", offer)
 		}
 		return nil
@@ -221,7 +221,7 @@ func TestStandbyTakesOverFromASilentSender(t *testing.T) {
 	t.Parallel()
 	db := pgtest.Migrated(t)
 	frozen := build(t, db.URL(), newLimitedAccount("test"), nil)
-	frozen.lanes[0].turn.Join()
+	frozen.lanes[0].election.Join()
 	if err := frozen.peers.Report(t.Context()); err != nil {
 		t.Fatal(err)
 	}

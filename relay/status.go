@@ -98,7 +98,7 @@ func (r *Relay) Status() Status {
 	s.Troubles = r.trouble.list()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.Halves = r.halves
+	s.Halves = r.incomplete
 	s.Forgotten = append([]checkpoint.ForgottenSlot{}, r.forgotten...)
 	return s
 }
@@ -140,7 +140,7 @@ func (l *lane) status() LaneStatus {
 	s.Activity, s.Limits, s.Policy = l.observers.activity.read(), l.limits, l.store.Policy()
 	l.sender.account.show(&s)
 	s.Overflows, s.StreamFailure = l.sender.overflow.state()
-	s.StandsBy = l.turn.StandsBy()
+	s.StandsBy = l.election.StandsBy()
 	s.Window = l.flow.Limit()
 	s.Bills = l.bills.Load()
 	s.Isolated, s.Longest = l.flow.Isolated(5, now)
@@ -208,7 +208,7 @@ func (r *Relay) Health() error {
 	if s := r.home.Latest(); s.Away {
 		return fmt.Errorf("nothing is sent: %v", s)
 	}
-	if t, found := r.trouble.hindrance(troubledAfter); found {
+	if t, found := r.trouble.blockingTrouble(troubledAfter); found {
 		return errors.New(t.String())
 	}
 	for _, l := range r.lanes {

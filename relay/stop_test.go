@@ -48,7 +48,7 @@ func TestStopFinishesWhatIsInFlightAndHandsBackTheRest(t *testing.T) {
 	r.streams(t)
 	enqueue(t, db.Pool(), "", 20) // of one tenant: one in flight, and more than half a queue, since that isn't filled up
 	pgtest.Eventually(t, patience, func() error {
-		if l := r.Status().Lanes[0]; blocked.Load() != 1 || l.Held < 2+queueLeast/2 {
+		if l := r.Status().Lanes[0]; blocked.Load() != 1 || l.Held < 2+minKeyQueue/2 {
 			return fmt.Errorf("%d in flight, %+v", blocked.Load(), l)
 		}
 		return nil

@@ -134,7 +134,7 @@ func TestLostWakeIsMadeUpFor(t *testing.T) {
 	enqueue(t, db.Pool(), "", 1)
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET next_attempt_at = clock_timestamp() - interval '1 minute'`)
-	if err := newWatcher(&Relay{}).passedOver(t.Context(), l, time.Minute); err != nil {
+	if err := newWatcher(&Relay{}).checkOverdue(t.Context(), l, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	claimN(t, l, 10, 1)

@@ -41,7 +41,7 @@ const leaseMargin = 10 * time.Minute
 func (l *lane) hasItems() bool {
 	held, _ := l.flow.Held()
 	leasesEnd := time.Now().Add(l.store.Policy().Lease + leaseMargin)
-	return held > 0 || l.turn.Watches() || l.due.DueBefore(leasesEnd) || l.due.State().Paging
+	return held > 0 || l.election.Watches() || l.due.DueBefore(leasesEnd) || l.due.State().Paging
 }
 
 // takeoverDelay returns how long the lane's items wait after their leases were found to be lost. With "repeat: false",

@@ -115,32 +115,32 @@ func (t Trouble) cause() string {
 
 // troubles remembers which steps fail, and logs each kind of failure once.
 type troubles struct {
-	mu   sync.Mutex
-	open map[place]Trouble
-	said map[string]time.Time // when a kind of failure was last logged
-	last map[string]Trouble   // by lane: the latest failed statement, even if its step has worked since
+	mu       sync.Mutex
+	open     map[stepKey]Trouble
+	loggedAt map[string]time.Time // when a kind of failure was last logged
+	last     map[string]Trouble   // by lane: the latest failed statement, even if its step has worked since
 }
 
-// place identifies a step of one lane, or of the whole relay if lane is "".
-type place struct {
+// stepKey identifies a step of one lane, or of the whole relay if lane is "".
+type stepKey struct {
 	lane string
 	step Step
 }
 
-// sayAgain is the least time between two log messages about a failure that comes and goes.
-const sayAgain = 10 * time.Minute
+// logAgainAfter is the least time between two log messages about a failure that comes and goes.
+const logAgainAfter = 10 * time.Minute
 
 // failed records that a step has failed. what is the log message.
 func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, at := time.Now(), place{lane, step}
+	now, at := time.Now(), stepKey{lane, step}
 	trouble := Trouble{Lane: lane, Step: step, Since: now, Error: pgerr.Text(err), Fix: pgerr.Fix(err), err: err, last: now}
 	if known, ok := t.open[at]; ok {
 		trouble.Since = known.Since
 	}
 	if t.open == nil {
-		t.open, t.said, t.last = map[place]Trouble{}, map[string]time.Time{}, map[string]Trouble{}
+		t.open, t.loggedAt, t.last = map[stepKey]Trouble{}, map[string]time.Time{}, map[string]Trouble{}
 	}
 	// These steps fail with the error of a statement, which the method cause can cite later.
 	if slices.Contains([]Step{StepClaim, StepSweep, StepSettle, StepLook, StepHome}, step) {
@@ -148,25 +148,25 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	}
 	t.open[at] = trouble
 	// No claim is tried until a sweep works, so keep the claim's trouble up to date with the sweep's error.
-	if waits, ok := t.open[place{lane, StepClaim}]; ok && step == StepSweep {
+	if waits, ok := t.open[stepKey{lane, StepClaim}]; ok && step == StepSweep {
 		waits.Error, waits.Fix, waits.last = trouble.Error, trouble.Fix, now
-		t.open[place{lane, StepClaim}] = waits
+		t.open[stepKey{lane, StepClaim}] = waits
 	}
 	kind := pgerr.Kind(err) // one cause may affect several steps
 	if kind == "" {
 		kind = fmt.Sprint(at)
 	}
 	// Don't log again if the same cause was logged a little earlier, for another step.
-	last := t.said[kind]
-	toldOfThis := last.After(trouble.Since.Add(-troubledAfter))
-	if toldOfThis || now.Sub(last) < sayAgain {
+	last := t.loggedAt[kind]
+	alreadyLogged := last.After(trouble.Since.Add(-troubledAfter))
+	if alreadyLogged || now.Sub(last) < logAgainAfter {
 		log.Debug(what, "step", step, "error", err)
 		return
 	}
-	if len(t.said) > 1000 { // bound the map, since messages may differ each time
-		clear(t.said)
+	if len(t.loggedAt) > 1000 { // bound the map, since messages may differ each time
+		clear(t.loggedAt)
 	}
-	t.said[kind] = now
+	t.loggedAt[kind] = now
 	log.Error(what, append([]any{"step", step, "error", err, "retrying", true, "problem", "trouble"}, pgerr.Attrs(err)...)...)
 }
 
@@ -175,19 +175,19 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 func (t *troubles) works(log *slog.Logger, lane string, step Step) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at := place{lane, step}
+	at := stepKey{lane, step}
 	known, ok := t.open[at]
 	if !ok {
 		return
 	}
-	if _, stalled := t.open[place{"", StepCommit}]; stalled && step != StepCommit {
+	if _, stalled := t.open[stepKey{"", StepCommit}]; stalled && step != StepCommit {
 		known.worked = true
 		t.open[at] = known
 		return
 	}
 	delete(t.open, at)
 	if step == StepCommit {
-		maps.DeleteFunc(t.open, func(_ place, other Trouble) bool { return other.worked })
+		maps.DeleteFunc(t.open, func(_ stepKey, other Trouble) bool { return other.worked })
 	}
 	for _, other := range t.open {
 		if kind := pgerr.Kind(known.err); kind != "" && kind == pgerr.Kind(other.err) {
@@ -204,7 +204,7 @@ func (t *troubles) forget(lane string, steps ...Step) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, step := range steps {
-		delete(t.open, place{lane, step})
+		delete(t.open, stepKey{lane, step})
 	}
 }
 
@@ -218,25 +218,25 @@ func (t *troubles) fails(lane string, step Step) bool {
 func (t *troubles) of(lane string, step Step) (Trouble, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	trouble, ok := t.open[place{lane, step}]
+	trouble, ok := t.open[stepKey{lane, step}]
 	return trouble, ok
 }
 
-// errPassedOver is the presumed cause when items are overdue although no statement fails.
-var errPassedOver error = passedOverError{}
+// errRowSkipped is the presumed cause when items are overdue although no statement fails.
+var errRowSkipped error = rowSkippedError{}
 
-type passedOverError struct{}
+type rowSkippedError struct{}
 
-func (passedOverError) Error() string {
+func (rowSkippedError) Error() string {
 	return "another session has locked its row, or a trigger on weir.deliveries undoes the update"
 }
 
-func (passedOverError) Fix() string {
+func (rowSkippedError) Fix() string {
 	return "end that session, or drop that trigger: weir doctor looks for both"
 }
 
 // cause returns why the due items of a lane wait. It prefers an error that the database has returned no longer ago than
-// the duration lately, such as a full disk, to the guess errPassedOver.
+// the duration lately, such as a full disk, to the guess errRowSkipped.
 func (t *troubles) cause(lane string, lately time.Duration) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -245,12 +245,12 @@ func (t *troubles) cause(lane string, lately time.Duration) error {
 			return failure.err
 		}
 	}
-	return errPassedOver
+	return errRowSkipped
 }
 
-// hindrance returns the trouble that has blocked items for longer than patience, if there is any. Of several it returns
-// the one that failed last.
-func (t *troubles) hindrance(patience time.Duration) (worst Trouble, found bool) {
+// blockingTrouble returns the trouble that has blocked items for longer than patience, if there is any. Of several it
+// returns the one that failed last.
+func (t *troubles) blockingTrouble(patience time.Duration) (worst Trouble, found bool) {
 	for _, trouble := range t.list() {
 		if trouble.Step.blocks() && time.Since(trouble.Since) > patience && trouble.last.After(worst.last) {
 			worst, found = trouble, true

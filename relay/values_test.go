@@ -228,11 +228,11 @@ func TestFallenItemsAreTold(t *testing.T) {
 	f := notices{log: logTo(&said)}
 	now := time.Now()
 	for i := range 50 {
-		f.setback(setback{machine.Rejected, "invalid_value"}, int64(i+1), now)
+		f.noteParked(parkReason{machine.Rejected, "invalid_value"}, int64(i+1), now)
 	}
-	f.setback(setback{machine.Uncertain, "exhausted"}, 99, now)
-	f.flush(now.Add(setbackEvery))
-	f.flush(now.Add(2 * setbackEvery))
+	f.noteParked(parkReason{machine.Uncertain, "exhausted"}, 99, now)
+	f.flush(now.Add(itemWarningEvery))
+	f.flush(now.Add(2 * itemWarningEvery))
 	for _, want := range []string{"state=rejected code=invalid_value items=1 item=1", "state=uncertain code=exhausted items=1 item=99", "state=rejected code=invalid_value items=49 item=50"} {
 		if strings.Count(said.String(), want) != 1 {
 			t.Errorf("want %q once in\n%s", want, said.String())

@@ -27,19 +27,19 @@ func (r *Relay) checkEvery() time.Duration {
 	return 10 * time.Second
 }
 
-// peopleEvery is the number of health checks from one run of the setup checks to the next. Those cover what only a
+// setupCheckEvery is the number of health checks from one run of the setup checks to the next. Those cover what only a
 // person changes: privileges, replication slots, and items that lack one of their two rows.
-const peopleEvery = 3
+const setupCheckEvery = 3
 
 // schemaEvery is the least number of health checks from one check of the schema to the next. That check costs as much
 // as everything else that an idle relay does in half a minute.
 const schemaEvery = 12
 
 // The setup checks are expensive. With a short interval, they could crowd out the lanes' statements. So after each run
-// they rest for peopleRest times as long as they took, up to peopleRestMost.
+// they rest for setupRestFactor times as long as they took, up to maxSetupRest.
 const (
-	peopleRest     = 10
-	peopleRestMost = 3 * time.Second
+	setupRestFactor = 10
+	maxSetupRest    = 3 * time.Second
 )
 
 // watch returns the job that regularly checks which items wait, and whether the relay could claim. Without it, an idle
@@ -75,22 +75,22 @@ func newWatcher(r *Relay) *watcher {
 // of items.
 func (w *watcher) check(ctx context.Context) error {
 	w.began = time.Now()
-	people := w.checks%peopleEvery == 0 && w.began.After(w.rested)
+	checkSetup := w.checks%setupCheckEvery == 0 && w.began.After(w.rested)
 	w.checks++
-	if people {
+	if checkSetup {
 		if w.began.Sub(w.schemaAt) >= schemaEvery*w.every || w.trouble.fails("", StepSchema) {
 			w.schemaAt = w.began
-			w.compareSchema(ctx)
+			w.checkSchema(ctx)
 		}
 		w.lookForSlots(ctx)
 		w.unread.CheckIfDue(ctx)
 	}
 	audit := job.ErrNotDue
-	switch err := w.checkItems(ctx, people); {
+	switch err := w.checkItems(ctx, checkSetup); {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil && !errors.Is(err, server.ErrUnstaged):
-		w.trouble.failed(w.log, "", StepLook, "the relay can't read or claim items", w.named(ctx, err))
+		w.trouble.failed(w.log, "", StepLook, "the relay can't read or claim items", w.withLockHolder(ctx, err))
 		for _, l := range w.lanes {
 			l.lastCheck.Store(nil)
 		}
@@ -101,13 +101,13 @@ func (w *watcher) check(ctx context.Context) error {
 		} else {
 			w.trouble.works(w.log, "", StepStage)
 		}
-		if w.takeCensus(ctx) {
+		if w.copyCounts(ctx) {
 			audit = w.auditItems(ctx, w.every-w.every/6, true)
-		} else if people {
-			audit = w.auditItems(ctx, peopleEvery*w.every-w.every/2, false)
+		} else if checkSetup {
+			audit = w.auditItems(ctx, setupCheckEvery*w.every-w.every/2, false)
 		}
-		if people {
-			w.rested = time.Now().Add(min(peopleRest*time.Since(w.began), peopleRestMost))
+		if checkSetup {
+			w.rested = time.Now().Add(min(setupRestFactor*time.Since(w.began), maxSetupRest))
 		}
 	}
 	w.supervise()
@@ -202,7 +202,7 @@ func (w *watcher) checkItems(ctx context.Context, try bool) error {
 		l.lastCheck.Store(&check)
 		l.flow.ForgetFailures(asked.Add(-check.oldest), asked)
 		l.due.Checked(seen.First[l.name])
-		if err := w.passedOver(ctx, l, seen.Oldest[l.name]); err != nil {
+		if err := w.checkOverdue(ctx, l, seen.Oldest[l.name]); err != nil {
 			return err
 		}
 	}

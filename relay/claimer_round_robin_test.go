@@ -37,7 +37,7 @@ func TestTurnsPassWhatAnotherRelayHasSent(t *testing.T) {
 
 	next := int64(backlog + 1)
 	for range 2*newItems + 10 {
-		got, err := c.claimInTurn(t.Context(), c.store, 1)
+		got, err := c.claimRoundRobin(t.Context(), c.store, 1)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,21 +18,21 @@ import (
 // while a page is read. While nothing may be claimed anyway, a page has schedule.MaxClaim items.
 const sortPage = 100
 
-// keysTakeTurns reports whether the next claim, of up to n items, has to choose them round-robin by key.
-func (c *claimer) keysTakeTurns(n int, now time.Time) bool {
-	if c.due.Sorted() || c.flow.Troubled(now) || now.Before(c.flow.HeldUntil()) || c.mustNameItems(now) {
+// needsRoundRobin reports whether the next claim, of up to n items, has to choose them round-robin by key.
+func (c *claimer) needsRoundRobin(n int, now time.Time) bool {
+	if c.due.Sorted() || c.flow.Troubled(now) || now.Before(c.flow.HeldUntil()) || c.mustClaimByID(now) {
 		return true
 	}
 	return c.sender.keyed() && (c.sender.keys.busy() || c.due.Crowded(n, now))
 }
 
-// claimInTurn claims up to n items, round-robin by key. Items whose key has no room aren't claimed.
-func (c *claimer) claimInTurn(ctx context.Context, store *machine.Store, n int) (claimed, error) {
+// claimRoundRobin claims up to n items, round-robin by key. Items whose key has no room aren't claimed.
+func (c *claimer) claimRoundRobin(ctx context.Context, store *machine.Store, n int) (claimed, error) {
 	more, err := c.due.Sort(ctx, store, max(n, sortPage))
 	if err != nil {
 		return claimed{}, err
 	}
-	wakes := c.chooseInTurn(n)
+	wakes := c.chooseRoundRobin(n)
 	if len(wakes) == 0 {
 		return claimed{more: more}, nil
 	}
@@ -51,16 +51,16 @@ func (c *claimer) roomOfKeys() due.Room {
 	}
 }
 
-// chooseInTurn returns up to n of the items that are sorted by key: round-robin, or the newest if the flow prefers
+// chooseRoundRobin returns up to n of the items that are sorted by key: round-robin, or the newest if the flow prefers
 // those.
-func (c *claimer) chooseInTurn(n int) []due.Wake {
+func (c *claimer) chooseRoundRobin(n int) []due.Wake {
 	if c.flow.PrefersNewest(time.Now()) {
 		return c.due.Newest(n, c.roomOfKeys())
 	}
 	return c.due.InTurn(n, c.roomOfKeys())
 }
 
-// claimChosen claims the items that chooseInTurn has returned.
+// claimChosen claims the items that chooseRoundRobin has returned.
 func (c *claimer) claimChosen(ctx context.Context, store *machine.Store, wakes []due.Wake) (claimed, error) {
 	got, err := c.claimWoken(ctx, store, wakes, nil)
 	if err != nil || len(got.items) > 0 {

@@ -21,8 +21,8 @@ const (
 	// noteStreamingEvery is how often a lane records in the database that it uses the stream, so that the provider's
 	// error reports get polled.
 	noteStreamingEvery = time.Hour
-	// heedReportsEvery is how often the lane looks up whether the provider has denied any relay the error reports.
-	heedReportsEvery = 5 * time.Second
+	// checkReportsEvery is how often the lane looks up whether the provider has denied any relay the error reports.
+	checkReportsEvery = 5 * time.Second
 	// refusedReportsPause is how long the lane waits before it requests the error reports again after a refusal.
 	// Providers allow few read requests.
 	refusedReportsPause = 3 * time.Minute
@@ -73,7 +73,7 @@ func (o *overflow) noteReports(ctx context.Context, read *reportsRead) {
 		noting = audit.NoteReportsRead(ctx, db, lane)
 	} else {
 		access.failure = "its error reports can't be read: " + o.sender.failedCheck(read.err).Detail
-		access.notBefore = time.Now().Add(heedReportsEvery)
+		access.notBefore = time.Now().Add(checkReportsEvery)
 	}
 	if read.refused {
 		access.notBefore = time.Now().Add(refusedReportsPause)
@@ -88,23 +88,23 @@ func (o *overflow) noteReports(ctx context.Context, read *reportsRead) {
 	o.sender.flow.Free()
 }
 
-// keepReportsRead runs after each batch. At intervals, it records that the stream is in use, and looks up whether the
-// provider has since denied access to the error reports. If that fails, it tries again after a later batch.
-func (o *overflow) keepReportsRead(ctx context.Context) {
-	if time.Since(o.heeded.get()) < heedReportsEvery {
+// maintainReportsAccess runs after each batch. At intervals, it records that the stream is in use, and looks up whether
+// the provider has since denied access to the error reports. If that fails, it tries again after a later batch.
+func (o *overflow) maintainReportsAccess(ctx context.Context) {
+	if time.Since(o.reportsChecked.get()) < checkReportsEvery {
 		return
 	}
-	o.heeded.set(time.Now())
+	o.reportsChecked.set(time.Now())
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout.Check)
 	defer cancel()
 	db, lane := o.sender.config.Pool, o.sender.name
-	if time.Since(o.noted.get()) >= noteStreamingEvery {
+	if time.Since(o.useRecorded.get()) >= noteStreamingEvery {
 		if err := audit.NoteStreaming(ctx, db, lane); err != nil {
 			o.sender.log.Debug("the use of the stream isn't recorded", "error", err)
-			o.heeded.set(time.Time{})
+			o.reportsChecked.set(time.Time{})
 			return
 		}
-		o.noted.set(time.Now())
+		o.useRecorded.set(time.Now())
 	}
 	if refused, _ := audit.ReportsRefused(ctx, db, lane); refused {
 		o.mu.Lock()
