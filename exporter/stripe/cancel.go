@@ -14,11 +14,11 @@ import (
 // admitCancel returns nil if a cancellation may be sent now, and otherwise the item's outcome. A first attempt must be
 // well within Stripe's 24 hours for cancelling. A resend isn't subject to that limit, since only Stripe's response can
 // tell whether it took an earlier attempt.
-func (e *Exporter) admitCancel(ctx context.Context, item *machine.Item, c *payload.Cancel, vouched bool) *exporter.Outcome {
+func (e *Exporter) admitCancel(ctx context.Context, item *machine.Item, c *payload.Cancel, declaredBilled bool) *exporter.Outcome {
 	if !e.cancels.Allow() {
 		return postpone("paced", "too many cancellations at once: Stripe takes fewer of them than of events", time.Second)
 	}
-	age, held := e.checkOriginal(ctx, item, c.Identifier, vouched)
+	age, held := e.checkOriginal(ctx, item, c.Identifier, declaredBilled)
 	if held != nil || !item.FirstAttempt {
 		return held
 	}
@@ -52,9 +52,9 @@ const uncertainDelay = time.Minute
 // since Stripe can first have received the original, or 0 if that isn't known.
 //
 // If the correction must not be sent now, held is its outcome. Stripe would bill a correction even if the original was
-// never billed, which would overcharge or undercharge the customer. vouched means that the payload says that the
+// never billed, which would overcharge or undercharge the customer. declaredBilled means that the payload says that the
 // original was billed (original_state).
-func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identifier string, vouched bool) (age time.Duration, held *exporter.Outcome) {
+func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identifier string, declaredBilled bool) (age time.Duration, held *exporter.Outcome) {
 	if _, ours := machine.ParseIdentifier(identifier); !ours || e.cfg.Originals == nil {
 		return 0, nil // the original isn't one of weir's items, or can't be looked up
 	}
@@ -67,7 +67,7 @@ func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identi
 	}
 	o, err := e.cfg.Originals.Original(ctx, identifier)
 	switch {
-	case errors.Is(err, machine.ErrNotFound) && vouched:
+	case errors.Is(err, machine.ErrNotFound) && declaredBilled:
 		return 0, nil // retention has removed it
 	case errors.Is(err, machine.ErrNotFound):
 		return 0, quarantine(payload.Problemf("original_ineligible", "the outbox has no item %s", identifier))

@@ -88,7 +88,7 @@ var rules = []rule{
 		exporter.Accepted, exporter.Healthy, machine.Counted, exporter.Duplicate, backoff, fresh},
 	{"cancelled earlier", cancelled,
 		exporter.Accepted, exporter.Healthy, machine.Counted, "cancelled_earlier", backoff, fresh},
-	{"a page or a redirect instead of a response", page,
+	{"a page or a redirect instead of a response", isPageOrRedirect,
 		exporter.Retry, exporter.Blocked, machine.Counted, "unreadable", backoff, same},
 	{"unreadable success: the next attempt shows whether it is one",
 		func(a *response) bool { return a.status < 400 },
@@ -165,9 +165,9 @@ var rules = []rule{
 		exporter.Quarantined, exporter.Healthy, machine.Counted, "", backoff, fresh},
 }
 
-// page reports whether the response is a redirect, or a success status whose body isn't JSON, such as an HTML page.
-// Firewalls report blocked calls like that, whatever the status.
-func page(a *response) bool { return a.status < 400 && (a.status >= 300 || a.prose) }
+// isPageOrRedirect reports whether the response is a redirect, or a success status whose body isn't JSON, such as an
+// HTML page. Firewalls report blocked calls like that, whatever the status.
+func isPageOrRedirect(a *response) bool { return a.status < 400 && (a.status >= 300 || a.prose) }
 
 // refuses reports whether, by Stripe's documentation, the status means that Stripe has examined the request and not
 // carried it out. 424 isn't among them: it means that a service behind Stripe has failed, perhaps after a part of the

@@ -21,9 +21,9 @@ type rotation struct {
 	at    time.Time
 }
 
-// askAgain is how long the refusal of a new key is cached. The key's file is read every second, and Stripe shouldn't be
-// asked that often.
-const askAgain = time.Minute
+// keyRefusalLasts is how long the refusal of a new key is cached. The key's file is read every second, and Stripe
+// shouldn't be asked that often.
+const keyRefusalLasts = time.Minute
 
 func (r *rotation) admit(key Key) error {
 	r.mu.Lock()
@@ -31,7 +31,7 @@ func (r *rotation) admit(key Key) error {
 	switch {
 	case key == r.client.Key:
 		return nil
-	case key == r.asked && (r.found == nil || time.Since(r.at) < askAgain):
+	case key == r.asked && (r.found == nil || time.Since(r.at) < keyRefusalLasts):
 		return r.found
 	}
 	client := r.client

@@ -134,9 +134,9 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 		}
 	}
 	if len(batch) > 0 {
-		var found search
+		var found bisection
 		s.deliver(ctx, batch, false, &found)
-		s.excuse(ctx, &found)
+		s.retryBlameless(ctx, &found)
 	}
 	if len(awaiting) > 0 {
 		s.e.vouching.awaitCustomers(ctx, awaiting, began)
@@ -153,7 +153,7 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 // Identifiers stay the same, so Stripe doesn't count an event twice, even if it took some events of the refused batch.
 // Since it may have, an event that was part of a refused batch (resent is true) isn't reported as Unsent here, so its
 // horizon keeps running.
-func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found *search) {
+func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found *bisection) {
 	o, a := s.post(ctx, batch)
 	refused := o.Kind == exporter.Quarantined || o.Kind == exporter.Rejected
 	if (refused || o.Health == exporter.Blocked) && len(batch) > 1 && !found.all() {
@@ -166,12 +166,12 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 		found.blocked++
 	}
 	// A proxy's 400 has no error message from Stripe. If the lane also makes single calls, treat it as a refusal
-	// anyway, since a single call can then get Stripe's verdict on these items: see excuse.
+	// anyway, since a single call can then get Stripe's verdict on these items: see retryBlameless.
 	if refused || o.Health == exporter.Blocked && a != nil && a.status == http.StatusBadRequest && !s.e.cfg.Stream {
 		found.refused = append(found.refused, batch...)
 		found.refusal = a
 		if len(found.refused) == enoughRefusals && !found.worked {
-			found.blanket = s.refusesEmptyAlike(ctx, a)
+			found.blanket = s.refusesEmptyBatchToo(ctx, a)
 		}
 	}
 	if resent && o.Cost == machine.Unsent {
@@ -182,8 +182,8 @@ func (s *Stream) deliver(ctx context.Context, batch []member, resent bool, found
 	}
 }
 
-// search is the state of the bisection that looks for the bad events of a refused batch.
-type search struct {
+// bisection is the state of the search for the bad events of a refused batch.
+type bisection struct {
 	worked  bool // Stripe took some events
 	blocked int  // calls that a proxy or firewall refused, and that weren't split further
 
@@ -197,7 +197,7 @@ const enoughRefusals = 4
 
 // all reports whether every call seems to be refused, whatever its events. Further splitting would then only waste
 // calls.
-func (f *search) all() bool { return !f.worked && (f.blanket || f.blocked >= enoughRefusals) }
+func (f *bisection) all() bool { return !f.worked && (f.blanket || f.blocked >= enoughRefusals) }
 
 // post sends a batch. If the session had expired, Stripe took none of the events, and post sends the batch once more in
 // a new session. It returns the outcome, which applies to all items, and the response, which is nil if the batch wasn't
@@ -206,7 +206,7 @@ func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *r
 	for renewed := false; ; renewed = true {
 		token, refused := s.session.token(ctx)
 		if refused != nil {
-			return s.unopened(refused), nil
+			return s.noSessionOutcome(refused), nil
 		}
 		if err := s.pace.Wait(ctx); err != nil {
 			return *postpone("paced", "no time left to send it within the rate limit", 0), nil
@@ -252,9 +252,9 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 	})
 }
 
-// unopened returns the outcome of a batch that wasn't sent because no session could be opened. a is the response to the
-// request for a session.
-func (s *Stream) unopened(a *response) exporter.Outcome {
+// noSessionOutcome returns the outcome of a batch that wasn't sent because no session could be opened. a is the
+// response to the request for a session.
+func (s *Stream) noSessionOutcome(a *response) exporter.Outcome {
 	if a.taken {
 		return *pauseLane(payload.Problemf("livemode_mismatch", "the session came from the wrong mode: check key and URL, then restart"))
 	}

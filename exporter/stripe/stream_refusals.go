@@ -23,9 +23,9 @@ type blanketRefusal struct {
 // again.
 const blanketLasts = time.Minute
 
-// refusesEmptyAlike sends an empty batch, and reports whether that gets the same refusal. If so, the events of the
+// refusesEmptyBatchToo sends an empty batch, and reports whether that gets the same refusal. If so, the events of the
 // refused batch weren't the cause.
-func (s *Stream) refusesEmptyAlike(ctx context.Context, refused *response) bool {
+func (s *Stream) refusesEmptyBatchToo(ctx context.Context, refused *response) bool {
 	if refused.refusal == nil {
 		return false
 	}
@@ -37,14 +37,14 @@ func (s *Stream) refusesEmptyAlike(ctx context.Context, refused *response) bool 
 	return true
 }
 
-// excuse turns the refusals that a bisection has found into retries that use no attempt. It does so if the stream
-// refuses everything, or if the item can get Stripe's verdict from a single call instead. These items count as unsent:
-// if Stripe had taken one as part of a larger batch, it would have taken it alone too.
-func (s *Stream) excuse(ctx context.Context, found *search) {
+// retryBlameless turns the refusals that a bisection has found into retries that use no attempt. It does so if the
+// stream refuses everything, or if the item can get Stripe's verdict from a single call instead. These items count as
+// unsent: if Stripe had taken one as part of a larger batch, it would have taken it alone too.
+func (s *Stream) retryBlameless(ctx context.Context, found *bisection) {
 	if len(found.refused) == 0 {
 		return
 	}
-	blanket := !found.worked && (found.blanket || s.refusesEmptyAlike(ctx, found.refusal))
+	blanket := !found.worked && (found.blanket || s.refusesEmptyBatchToo(ctx, found.refusal))
 	for _, m := range found.refused {
 		switch {
 		case blanket || !found.worked && !s.e.cfg.Stream:

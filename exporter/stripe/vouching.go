@@ -16,7 +16,7 @@ import (
 // once. So A METER'S ITEMS OVERFLOW TO THE STREAM ONLY WHILE RECENT SINGLE CALLS VERIFY THAT STRIPE ACCEPTS THEM:
 //
 //	a single call for the meter        then
-//	is accepted                        its items may overflow for vouchLasts
+//	is accepted                        its items may overflow for verifiedFor
 //	is refused for the meter           none do until the next acceptance
 //	is refused for its customer        that customer's don't, until one of them is accepted
 //	is refused for an unknown reason   none do until the next acceptance
@@ -25,15 +25,15 @@ import (
 // and the reconciler later checks its items against Stripe's sums.
 
 const (
-	// vouchLasts is how long after an accepted single call the meter's items may overflow.
-	vouchLasts = 5 * time.Second
+	// verifiedFor is how long after an accepted single call the meter's items may overflow.
+	verifiedFor = 5 * time.Second
 	// validatedWithin is how long Stripe is assumed to take to validate an event that it got by the stream.
 	validatedWithin = 2 * time.Second
-	// verdictPatience is how long an item of a refused customer waits for the response to that customer's next single
-	// call.
-	verdictPatience = time.Second
-	// mostRefused limits the refused customers that are remembered.
-	mostRefused = 10_000
+	// customerVerdictWait is how long an item of a refused customer waits for the response to that customer's next
+	// single call.
+	customerVerdictWait = time.Second
+	// maxRefusedCustomers limits the refused customers that are remembered.
+	maxRefusedCustomers = 10_000
 )
 
 // vouching has what the latest single calls say about meters and customers. It is safe for concurrent use.
@@ -57,8 +57,8 @@ type meterRecord struct {
 	refused         refusedCall // the latest refusal, unless a call that began after it was accepted
 }
 
-func (m *meterRecord) vouched(now time.Time) bool {
-	return m.refused.at.IsZero() && now.Sub(m.accepted) < vouchLasts
+func (m *meterRecord) isVerified(now time.Time) bool {
+	return m.refused.at.IsZero() && now.Sub(m.accepted) < verifiedFor
 }
 
 type refusedCall struct {
@@ -122,7 +122,7 @@ func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
 	if began.Before(m.refused.at) {
 		return
 	}
-	if !m.vouched(now) {
+	if !m.isVerified(now) {
 		v.validTo = time.Time{}
 	}
 	*m = meterRecord{began: began, accepted: now}
@@ -143,9 +143,9 @@ func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
 	}
 	switch {
 	case !concernsMeter(r.outcome.Code):
-		v.addLapse(ev.Meter, []string{ev.Customer}, r.at.Add(-vouchLasts), r)
+		v.addLapse(ev.Meter, []string{ev.Customer}, r.at.Add(-verifiedFor), r)
 	case !concernsMeter(m.refused.outcome.Code):
-		v.addLapse(ev.Meter, nil, m.began, refusedCall{at: earlier(r.at, m.accepted.Add(vouchLasts)), outcome: r.outcome})
+		v.addLapse(ev.Meter, nil, m.began, refusedCall{at: earlier(r.at, m.accepted.Add(verifiedFor)), outcome: r.outcome})
 	}
 	m.refused = r
 	v.validTo = time.Time{}
@@ -153,11 +153,11 @@ func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
 
 func (v *vouching) refuseCustomer(ev *payload.Event, r refusedCall) {
 	if _, known := v.customers[ev.Customer]; !known {
-		if len(v.customers) >= mostRefused {
+		if len(v.customers) >= maxRefusedCustomers {
 			clear(v.customers) // their next single calls will be refused again, which restores the entries
 		}
 		for meter := range v.meters {
-			v.addLapse(meter, []string{ev.Customer}, r.at.Add(-vouchLasts), r)
+			v.addLapse(meter, []string{ev.Customer}, r.at.Add(-verifiedFor), r)
 		}
 	}
 	v.customers[ev.Customer] = r
@@ -194,7 +194,7 @@ func (v *vouching) addLapse(meter string, customers []string, from time.Time, r 
 		v.lapses[key] = l
 	}
 	// Bound the list: a relay that only calls Drain never collects the lapses.
-	if len(l.Customers) < mostRefused {
+	if len(l.Customers) < maxRefusedCustomers {
 		l.Customers = append(l.Customers, customers...)
 	}
 	l.From = earlier(l.From, from)
@@ -235,12 +235,12 @@ func (v *vouching) names(now time.Time) map[string]string {
 		return v.byName
 	}
 	v.byName = map[string]string{}
-	v.validTo = now.Add(vouchLasts)
+	v.validTo = now.Add(verifiedFor)
 	for meter, m := range v.meters {
-		if !m.vouched(now) {
+		if !m.isVerified(now) {
 			continue
 		}
-		v.validTo = earlier(v.validTo, m.accepted.Add(vouchLasts))
+		v.validTo = earlier(v.validTo, m.accepted.Add(verifiedFor))
 		for _, name := range v.namesOf(meter) {
 			v.byName[name] = meter
 		}
@@ -263,13 +263,13 @@ func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, aw
 	case meter == nil: // another relay has chosen its route
 		return nil, false
 	case !m.item.Untried && concernsMeter(meter.refused.outcome.Code):
-		return postpone(codeUnvouched, "it must be repeated on the stream, and Stripe refuses its meter", vouchLasts), false
+		return postpone(codeUnvouched, "it must be repeated on the stream, and Stripe refuses its meter", verifiedFor), false
 	case !m.item.Untried:
 		return nil, false
-	case !meter.vouched(now):
+	case !meter.isVerified(now):
 		return postpone(codeUnvouched, "no single call has lately been accepted for its meter", time.Millisecond), false
 	case customerRefused:
-		return postpone(codeUnvouched, "Stripe has refused a single call for its customer", verdictPatience), true
+		return postpone(codeUnvouched, "Stripe has refused a single call for its customer", customerVerdictWait), true
 	}
 	return nil, false
 }
@@ -283,7 +283,7 @@ const codeUnvouched = "unvouched"
 // was claimed, the member is quarantined with the same reason. If Stripe accepts the call, the member is due at once.
 // Without this, a large backlog of an unknown customer would be quarantined at only one item for each claim.
 func (v *vouching) awaitCustomers(ctx context.Context, members []member, claimed time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, verdictPatience)
+	ctx, cancel := context.WithTimeout(ctx, customerVerdictWait)
 	defer cancel()
 	for {
 		v.mu.Lock()
