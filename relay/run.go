@@ -12,14 +12,15 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/job"
 )
 
-// Run delivers items until ctx ends, and then stops in order. It returns nil after an orderly stop, and an
-// *UnsettledError if it had to give up outcomes. It returns another error only if the database refuses the credentials
-// at the start.
+// Run delivers items until ctx ends, and then shuts down gracefully. It returns nil after a graceful shutdown, and an
+// *UnsettledError if some outcomes couldn't be saved. It returns another error only if the database refuses the
+// credentials at the start.
 //
-// ORDER of the stop: claims end, and a standby takes over; calls in flight end, or are cancelled after Grace; outcomes are written, and unsent
-// items handed back; the last checkpoint is written, and its position confirmed; the stream ends.
+// ORDER of the shutdown: claims end, and a standby relay takes over; calls in flight end, or are cancelled after Grace;
+// outcomes are written, and unsent items handed back; the last checkpoint is written, and its WAL position confirmed to
+// the server; replication ends.
 func (r *Relay) Run(ctx context.Context) error {
-	if err := r.greet(ctx); err != nil {
+	if err := r.checkCredentials(ctx); err != nil {
 		return err
 	}
 	pool, follows := r.config.Pool.(*connect.Pool)
@@ -37,16 +38,16 @@ func (r *Relay) Run(ctx context.Context) error {
 	jobs = append(jobs, r.watch(), r.homeJob(), r.takeover.Job(), r.controlsJob())
 
 	for _, l := range r.lanes {
-		if l.turn != nil {
-			l.turn.Join()
-			jobs = append(jobs, l.turn.Job())
+		if l.election != nil {
+			l.election.Join()
+			jobs = append(jobs, l.election.Job())
 		}
 	}
 
 	var stream, lanes crash.Group
-	var givenUp atomic.Int64 // outcomes
+	var givenUp atomic.Int64 // number of outcomes that weren't saved
 	stream.Go(func() { _ = r.counter.Run(streaming) })
-	// Until all calls have ended, no other relay may take over.
+	// Keep reporting to weir.relays until all calls have ended, so that no other relay takes over their items.
 	stream.Go(func() {
 		r.lifeline.AwaitFirstTry(streaming)
 		r.peers.Run(streaming, time.Time{})
@@ -76,12 +77,12 @@ func (r *Relay) Run(ctx context.Context) error {
 		lanes.Go(func() { l.sender.old.Run(claiming) })
 	}
 	lanes.Go(func() { job.Run(claiming, r.log, jobs...) })
-	lanes.Go(func() { r.welcome(claiming) })
+	lanes.Go(func() { r.notifyReady(claiming) })
 
 	<-claiming.Done()
 	r.stopping.Store(true)
 	for _, l := range r.lanes {
-		l.turn.Leave()
+		l.election.Leave()
 	}
 	lanes.Wait()
 	stopStream()
@@ -99,14 +100,15 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// serverChanged is called when the pool has reached another server. That may happen without any error.
+// serverChanged is called when the pool has connected to another server, as after a failover. That can happen without
+// any statement failing.
 func (r *Relay) serverChanged() {
 	r.home.Suspect()
 	r.takeover.ConnectionLost()
 }
 
-// welcome calls OnReady when every lane has reached the database.
-func (r *Relay) welcome(ctx context.Context) {
+// notifyReady calls OnReady when every lane has reached the database.
+func (r *Relay) notifyReady(ctx context.Context) {
 	for _, l := range r.lanes {
 		select {
 		case <-ctx.Done():
@@ -119,8 +121,9 @@ func (r *Relay) welcome(ctx context.Context) {
 	}
 }
 
-// greet returns an error if the database refuses the pool's credentials. If it doesn't respond, the lanes keep trying.
-func (r *Relay) greet(ctx context.Context) error {
+// checkCredentials returns an error if the database refuses the pool's credentials. If the database doesn't respond,
+// checkCredentials returns nil, and the lanes keep trying.
+func (r *Relay) checkCredentials(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	if err := r.config.Pool.Ping(ctx); refused(err) {
@@ -129,11 +132,12 @@ func (r *Relay) greet(ctx context.Context) error {
 	return nil
 }
 
-// followAgain is the pause before the stream is tried again after an error that a person has to fix.
-const followAgain = time.Minute
+// replicationRetryPause is the pause before replication is tried again after an error that an operator has to fix.
+const replicationRetryPause = time.Minute
 
-// follow keeps the stream going. If streaming isn't possible, the relay polls and reports the trouble. If the server
-// refuses credentials that have never worked, follow returns the error, since somebody is watching the start.
+// follow keeps replication running. While that isn't possible, the relay polls and reports a Trouble. If the server
+// refuses credentials that have never worked, follow returns the error instead: the relay has just been started, so
+// somebody is probably watching.
 func (r *Relay) follow(ctx context.Context) error {
 	for {
 		err := r.stream.Run(ctx)
@@ -144,7 +148,7 @@ func (r *Relay) follow(ctx context.Context) error {
 			return err
 		}
 		r.trouble.failed(r.log, "", StepStream, "not streaming; polling instead", err)
-		if wait(ctx, followAgain); ctx.Err() != nil {
+		if wait(ctx, replicationRetryPause); ctx.Err() != nil {
 			return nil
 		}
 	}
