@@ -2,11 +2,13 @@ package exporter
 
 // MessageSettings are the settings that webhook, Kafka, NATS, RabbitMQ and SQS lanes share.
 type MessageSettings struct {
-	// Whether a payload may be an envelope, which gives its message its own headers, content type and exact body: see
-	// docs/destinations/messages.md. Other payloads are sent as they are. false: envelopes are quarantined.
+	// Whether a payload may be an envelope: a JSON object that sets its message's own headers, content type and exact
+	// body. See docs/destinations/messages.md. Other payloads are sent as they are. false: items with an envelope are
+	// quarantined (set aside unsent).
 	Envelopes bool `yaml:"envelopes"`
-	// Headers for every message: Name: value, each on a line.
+	// Headers for every message. Write each on its own line, as Name: value.
 	Headers string `yaml:"headers" form:"headers"`
-	// Headers for every message that weir never shows, such as an API key: Name: value, each on a line.
+	// Secret headers for every message, such as an API key. weir never shows them. Write each on its own line, as Name:
+	// value.
 	SecretHeaders Secret `yaml:"secret_headers" form:"headers"`
 }

@@ -10,20 +10,23 @@ import (
 // Policy says how often and for how long an item is tried. In a relay.Config, set only the fields that you want to
 // change. Validate and NewStore need all of them: start from DefaultPolicy.
 type Policy struct {
-	// How long a claim holds an item. At least twice as long as the slowest send.
+	// How long a relay reserves an item (an event or message) while sending it. No other relay sends the item during
+	// this lease. Choose at least twice the time of the slowest call.
 	Lease time.Duration `yaml:"lease"`
-	// Delay after the first failed attempt. It doubles with each further one.
+	// Delay before an item is retried after its first failed attempt. It doubles with each further failure.
 	BackoffBase time.Duration `yaml:"backoff_base"`
-	// Longest delay between attempts, before jitter.
+	// Longest delay between attempts, before up to a quarter is added at random (jitter).
 	BackoffMax time.Duration `yaml:"backoff_max"`
-	// Number of counted attempts after which an item becomes uncertain. If you set it, failures also count while the
-	// lane has nothing else to send, unless the destination is known to be down.
+	// Number of attempts after which weir gives up on an item. The item then becomes uncertain: it may or may not have
+	// arrived, and you decide what to do. By default, a failure usually counts only if other items get through
+	// meanwhile. If you set this explicitly, failures also count while the lane (the destination) has no other items to
+	// send, unless the destination is known to be down.
 	MaxAttempts int `yaml:"max_attempts"`
 	// MaxAttemptsSet makes the relay treat MaxAttempts as set explicitly, even if it equals the default.
 	MaxAttemptsSet bool
-	// How long after its first attempt weir may send an item again. A lane can have its own. For a Stripe lane, horizon
-	// and lease together must stay below the 24 hours for which Stripe promises to know an identifier: a later resend
-	// might be billed twice.
+	// The deduplication window: for how long after an item's first attempt weir may send it again. A lane can have its
+	// own. For a Stripe lane, horizon plus lease must stay below 24 hours. That is how long Stripe promises to remember
+	// an event's identifier, so a later resend might be billed twice.
 	Horizon time.Duration `yaml:"horizon"`
 }
 

@@ -19,18 +19,19 @@ type Config struct {
 	URL string
 	// URLSetting is the name of the setting that holds URL, for error messages. Defaults to "database.replication_url".
 	URLSetting string
-	// Name of the replication slot. If relays share it, one streams and the others stand by. Keep the name fixed: the
-	// server keeps WAL for ever for a slot that nobody reads.
+	// Name of the replication slot. If several relays use the same slot, one reads it and the others stand by. Don't
+	// change the name: the old slot would stay, and Postgres keeps WAL for ever for a slot that nobody reads.
 	Slot string `yaml:"slot"`
 	// Name of the publication, as the migrations create it.
 	Publication string `yaml:"publication"`
-	// How often the relay confirms its position to the server. At most half of replication.wal_sender_timeout.
+	// How often the relay confirms its position in the WAL to Postgres. It must be at most half of
+	// replication.wal_sender_timeout.
 	StatusInterval time.Duration `yaml:"status_interval"`
-	// How long the server waits for a message from the relay. After that it drops the stream, and another relay can
-	// have the slot.
+	// How long Postgres waits for a message from the relay. After that it closes the replication connection, and
+	// another relay can take the slot.
 	WalSenderTimeout time.Duration `yaml:"wal_sender_timeout"`
-	// How much WAL the slot may make the server keep. Above that the relay gives the slot up, sweeps, and creates a new
-	// one. This delays items and loses none. 0: no limit.
+	// How much WAL the slot may make Postgres keep. Above that, the relay drops the slot, searches the outbox for
+	// unsent items, and creates a new slot. This delays items, but loses none. 0: no limit.
 	MaxRetainedWAL int64 `yaml:"max_retained_wal"`
 	// DB, if set, is queried about the slot every StatusInterval, to update Status and to enforce MaxRetainedWAL. An
 	// ordinary connection pool is enough.

@@ -22,38 +22,42 @@ func Type() exporter.Type {
 
 // Settings say where a lane's items go, and how weir proves who it is.
 type Settings struct {
-	// Addresses of some brokers, host:port. weir finds the others through them. Write the same ones for all relays. Required.
+	// Addresses of some brokers, as host:port. weir finds the others through them. Give all relays the same list.
+	// Required.
 	Brokers []string `yaml:"brokers"`
 	// Topic to which items are sent. It must exist. {kind} stands for the item's subject_kind, as in billing.{kind}. Required.
 	Topic string `yaml:"topic"`
-	// Each subject_kind that {kind} may stand for. Items of other kinds are quarantined.
+	// The values of subject_kind that may replace {kind} in the name of the topic, subject or queue. Items of other
+	// kinds are quarantined (set aside unsent).
 	Kinds []string `yaml:"kinds"`
-	// Whether to connect with TLS. auto: with ca or certificate, and with sasl to brokers on other hosts than this one.
+	// Whether to connect with TLS. auto: use TLS if ca or certificate is set. If only sasl is set, use TLS for each
+	// broker on another host.
 	TLS *bool `yaml:"tls"`
-	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
+	// CA certificates with which weir verifies the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
-	// weir's own certificate and its key, as PEM, if the server asks for one.
+	// weir's client certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
-	// Mechanism by which weir logs in. oauthbearer needs token, aws_msk_iam the credentials that AWS's SDK finds, and the
-	// others user and password.
+	// SASL mechanism by which weir logs in. oauthbearer needs token. aws_msk_iam uses the credentials that AWS's SDK
+	// finds. The other mechanisms need user and password.
 	SASL string `yaml:"sasl" oneof:"none plain scram_sha_256 scram_sha_512 oauthbearer aws_msk_iam"`
 	// User for sasl.
 	User string `yaml:"user"`
 	// Password for sasl.
 	Password exporter.Secret `yaml:"password"`
-	// Token for oauthbearer. Keep a fresh one in its file: weir doesn't fetch tokens.
+	// Token for oauthbearer. weir doesn't fetch or renew tokens, so keep a fresh one in token_file.
 	Token exporter.Secret `yaml:"token"`
 	// SASL extensions that go with the token, each as name=value.
 	TokenExtensions []string `yaml:"token_extensions"`
-	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
-	// have seen. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if an earlier attempt may have arrived. Consumers must then ignore identifiers that
+	// they have seen. false: the item becomes uncertain instead, and you decide whether to send it again.
 	Repeat bool `yaml:"repeat"`
-	// Largest message, before compression; the topic's max.message.bytes must allow it. Items with a larger one are
-	// rejected; envelopes are quarantined.
+	// Maximum size of a message, before compression. The topic's max.message.bytes must allow that size. An item with a
+	// larger message is rejected, or quarantined if its payload is an envelope (see envelopes).
 	MaxMessage int64 `yaml:"max_message"`
 	// Maximum number of items in one call.
 	Batch int `yaml:"batch"`
-	// Maximum number of calls in flight. No broker gets all of them, so that the lane goes on if one hangs.
+	// Maximum number of calls in flight. weir never uses all of them for one broker, so that the lane goes on if a
+	// broker hangs.
 	Concurrency int `yaml:"concurrency"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`

@@ -17,7 +17,7 @@ func Type() exporter.Type {
 
 // Settings describe an environment of Metronome to which a lane reports usage.
 type Settings struct {
-	// API token. Required. Better set it in the environment or in token_file.
+	// API token. Required. Prefer token_file or the environment to the settings file.
 	Token exporter.Secret `yaml:"token"`
 	// Mode of the items that the lane sends: live if the token is for production, test if it is for a sandbox. Required, since
 	// a token doesn't show which it is for.

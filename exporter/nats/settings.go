@@ -26,26 +26,27 @@ type Settings struct {
 	// Subject of the messages, which must belong to the stream. {tenant_key} stands for the item's tenant, as in
 	// usage.{tenant_key}, and {kind} for its subject_kind. Required.
 	Subject string `yaml:"subject"`
-	// Each subject_kind that {kind} may stand for. Items of other kinds are quarantined.
+	// The values of subject_kind that may replace {kind} in the name of the topic, subject or queue. Items of other
+	// kinds are quarantined (set aside unsent).
 	Kinds []string `yaml:"kinds"`
-	// For how long the stream ignores an identifier that it has seen. weir sends nothing if the stream's duplicate window is
-	// shorter. The lane's horizon and policy.lease must fit in.
+	// The stream's duplicate window: for how long it ignores a message whose identifier it has seen. weir sends nothing
+	// if the stream's real window is shorter than this. This must be longer than the lane's horizon plus policy.lease.
 	DuplicateWindow time.Duration `yaml:"duplicate_window"`
-	// Whether all consumers ignore identifiers that they have seen, as with package inbox. Then any stream will do, such as a
-	// work queue, and duplicate_window doesn't matter.
+	// Whether all consumers ignore messages whose identifier they have seen, as they do with weir's Go package inbox.
+	// weir then accepts any stream, even a work queue, and duplicate_window doesn't matter.
 	ConsumersDedupe bool `yaml:"consumers_dedupe"`
 	// Name of the user, if the server wants a password.
 	User string `yaml:"user"`
-	// Password of the user. Without a user: the server's token.
+	// Password of the user. If user is empty, this is the server's token instead.
 	Password exporter.Secret `yaml:"password"`
 	// Content of a credentials file, as nsc makes it: the user's JWT and seed.
 	Credentials exporter.Secret `yaml:"credentials"`
-	// Whether to refuse connections without TLS. auto: with tls://, ca or certificate, and if weir logs in to a server on
-	// another host than this one.
+	// Whether to refuse connections without TLS. auto: refuse them if an address begins with tls://, if ca or
+	// certificate is set, or if weir logs in to a server on another host.
 	TLS *bool `yaml:"tls"`
-	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
+	// CA certificates with which weir verifies the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
-	// weir's own certificate and its key, as PEM, if the server asks for one.
+	// weir's client certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
 	// Maximum number of calls in flight, each with up to 100 messages.
 	Concurrency int `yaml:"concurrency"`

@@ -25,21 +25,22 @@ type Settings struct {
 	User string `yaml:"user"`
 	// The user's password.
 	Password exporter.Secret `yaml:"password"`
-	// Certificates of the authorities that vouch for the server, as PEM. Empty: those that this machine trusts.
+	// CA certificates with which weir verifies the server, as PEM. Empty: those that this machine trusts.
 	CA exporter.Secret `yaml:"ca"`
-	// weir's own certificate and its key, as PEM, if the server asks for one.
+	// weir's client certificate and its key, as PEM, if the server asks for one.
 	Certificate exporter.Secret `yaml:"certificate"`
 	// Exchange to which items are published. It must exist. Empty: the default exchange, whose routing key is the name of a queue.
 	Exchange string `yaml:"exchange"`
 	// Routing key of the items. {kind} stands for the item's subject_kind, as in billing.{kind}. Empty: each item's order_key.
 	RoutingKey string `yaml:"routing_key"`
-	// Each subject_kind that may stand for {kind} in routing_key. Items of other kinds are quarantined.
+	// The values of subject_kind that may replace {kind} in routing_key. Items of other kinds are quarantined (set
+	// aside unsent).
 	Kinds *[]string `yaml:"kinds"` // a pointer, since programs may compare Settings
-	// Address of the server's management plugin, https://host:15671. weir reads there whether the queues lose messages, as
-	// the same user, who then needs the tag management. Empty: that isn't checked.
+	// Address of the server's management plugin, https://host:15671. weir uses it to check whether the queues can lose
+	// messages. It logs in as the lane's user, who then needs the tag management. Empty: no such check.
 	ManagementURL string `yaml:"management_url"`
-	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
-	// have seen. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if an earlier attempt may have arrived. Consumers must then ignore identifiers that
+	// they have seen. false: the item becomes uncertain instead, and you decide whether to send it again.
 	Repeat bool `yaml:"repeat"`
 	// Maximum number of connections. Each has one call of up to 100 items in flight.
 	Concurrency int `yaml:"concurrency"`

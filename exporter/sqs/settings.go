@@ -19,13 +19,16 @@ func Type() exporter.Type {
 
 // Settings say where a lane's items go. The credentials are those that AWS's SDK finds.
 type Settings struct {
-	// URL of the queue, such as https://sqs.eu-west-1.amazonaws.com/123456789012/usage.fifo. weir sends to its host. In the
-	// queue's name, {kind} stands for the item's subject_kind, with hyphens for its dots. Required.
+	// URL of the queue, such as https://sqs.eu-west-1.amazonaws.com/123456789012/usage.fifo. weir sends its requests to
+	// the host in this URL. In the queue's name, {kind} stands for the item's subject_kind, with its dots replaced by
+	// hyphens. Required.
 	QueueURL string `yaml:"queue_url"`
-	// Each subject_kind that {kind} may stand for. Items of other kinds are quarantined.
+	// The values of subject_kind that may replace {kind} in the name of the topic, subject or queue. Items of other
+	// kinds are quarantined (set aside unsent).
 	Kinds []string `yaml:"kinds"`
-	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
-	// have seen: a FIFO queue does that for five minutes only. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if an earlier attempt may have arrived. Consumers must then ignore identifiers that
+	// they have seen, since a FIFO queue does that for only five minutes. false: the item becomes uncertain instead,
+	// and you decide whether to send it again.
 	Repeat bool `yaml:"repeat"`
 	// Maximum number of calls in flight, each with up to 10 messages.
 	Concurrency int `yaml:"concurrency"`

@@ -27,13 +27,13 @@ type Config struct {
 	// CurrentKey returns the key for each call, so that a rolled key needs no restart. Account and mode must stay the
 	// same. Defaults to one that returns Key.
 	CurrentKey func() Key
-	// Account that items may name as their destination, acct_…. Empty: items name none, and go to the key's own
-	// account.
+	// Stripe account, acct_…, that items may name in their column destination_account. Empty: items must name none, and
+	// go to the key's own account.
 	Account string `yaml:"account"`
-	// Whether account is a connected account of the platform to which the key belongs. weir then sends it as
-	// Stripe-Account.
+	// Whether account is a connected account (Stripe Connect) of the platform that owns the key. weir then sends it in
+	// the header Stripe-Account.
 	Connect bool `yaml:"connect"`
-	// Address of the API, for a proxy or weir sandbox. Empty: Stripe's.
+	// Address of the API, if you use a proxy or weir sandbox. Empty: Stripe's own address.
 	URL string `yaml:"url"`
 	// Stream sends all new items by the meter event stream, in batches of up to 100. Stripe then responds before it
 	// validates, so accepted only means received.
@@ -42,25 +42,28 @@ type Config struct {
 	// for a meter that adds up, while Stripe accepts single calls for it. It has no effect in test mode, or with
 	// Connect. Set it only if something reads Stripe's error reports.
 	Overflow bool
-	// Address of the stream. Empty: url if that is a proxy or weir sandbox, else Stripe's.
+	// Address of the meter event stream, Stripe's endpoint for batches. Empty: the same as url if that is a proxy or
+	// weir sandbox, and otherwise Stripe's own address.
 	StreamURL string `yaml:"stream_url"`
-	// Maximum number of calls in flight. 0: 64, and more if slow calls need it to reach the rate.
+	// Maximum number of calls in flight. 0: 64, or more if calls are so slow that 64 can't reach the lane's rate.
 	Concurrency int `yaml:"concurrency"`
-	// Maximum number of calls a second. 0: a little below what Stripe allows the key, which is 1000 in live mode and 25
-	// in test mode. With stream: true it is 100 in live mode, which is 10000 events in full batches. With connect it
-	// is 100 too. One of a database's relays sends at a time, and has the whole rate. -1: no limit.
+	// Maximum number of calls a second. 0: a little below Stripe's limit. That limit is 1000 in live mode and 25 in
+	// test mode. In live mode it is only 100 with connect, or with stream: true, where 100 full batches are 10000
+	// events. Only one of a database's relays sends at a time, and it uses the whole rate. -1: no limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
 	// How long the lane waits if the provider asks for fewer calls and doesn't say for how long.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
-	// How many combinations of dimensions a customer may have on a meter, over all events. Stripe drops events with
-	// further ones after accepting them, so weir quarantines their items. 0: Stripe's limit, 100. -1: no limit.
+	// How many different combinations of dimension values one customer may have on one meter, over all its events.
+	// Stripe accepts an event with a further combination, but then drops it. So weir quarantines such an item: it sets
+	// the item aside unsent. 0: Stripe's limit, 100. -1: no limit.
 	MaxCombinations int `yaml:"max_combinations"`
 	// Meters whose payload keys aren't Stripe's defaults, by event name.
 	Meters map[string]MeterConfig `yaml:"meters" entry:"event_name"`
-	// Event names of the meters with the formula count that are meant to bill each event as 1, whatever its value. weir
-	// asks about any other such meter that gets a value other than 1.
+	// Event names of the Stripe meters that have the formula count on purpose. Such a meter bills each event as 1,
+	// whatever its value. If a count meter isn't listed here and gets a value other than 1, weir asks you whether you
+	// mean that.
 	CountMeters []string `yaml:"count_meters"`
 	// Which meter gets the usage of a feature, for payloads that name a feature and no meter.
 	Mapping Mapping `yaml:"mapping"`

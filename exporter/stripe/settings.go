@@ -15,23 +15,27 @@ import (
 
 // Settings describe an account to which a lane reports usage.
 type Settings struct {
-	// Secret or restricted key: sk_live_, sk_test_, rk_live_, rk_test_ or rkcs_test_. It decides the mode of the items
-	// that the lane sends. Better set it in the environment (WEIR_STRIPE_KEY for the lane stripe) or in key_file.
+	// Stripe's secret or restricted API key, which begins with sk_live_, sk_test_, rk_live_, rk_test_ or rkcs_test_. A
+	// live key sends only items with the mode live, and a test key only those with the mode test. Prefer key_file or
+	// the environment to the settings file. For the lane named stripe, the variable is WEIR_STRIPE_KEY.
 	Key    exporter.Secret `yaml:"key"`
 	Config `yaml:",inline"`
-	// Which items go to Stripe's meter event stream, in batches of up to 100, instead of in a call each. auto: those that
-	// would wait for their customer's turn or for the rate, with a live key and without connect. true: all. false: none.
-	// Stripe validates a batch only after it has responded, so weir then reads its error reports.
+	// Which items are sent in batches of up to 100, through Stripe's meter event stream, instead of in one call each.
+	// auto: only items that would otherwise wait, for an earlier call of the same customer or for the rate limit, and
+	// only with a live key and without connect. true: all. false: none. Stripe validates a batch only after it has
+	// responded, so weir reads Stripe's error reports to learn of dropped events.
 	Streaming string `yaml:"stream"`
-	// Whether the relay refuses to start if Stripe says that the key, the account or a configured meter isn't right.
-	// false: it starts, reports the problem, and quarantines the items of unsafe meters. The relay always starts if it
-	// can't reach Stripe.
+	// Whether the relay refuses to start if Stripe's answers show a problem with the key, the account or a configured
+	// meter. false: the relay starts and reports the problem. It quarantines (sets aside unsent) the items of meters
+	// that aren't safe to send to. The relay always starts if it can't reach Stripe.
 	Strict bool `yaml:"strict"`
-	// Signing secret, whsec_…, of the event destination that sends thin events to http.webhooks. Its path there is
-	// /webhooks/stripe/<lane>. Empty: weir accepts no webhooks for the lane.
+	// Signing secret, whsec_…, of the Stripe event destination that sends error reports to weir as thin events. Point
+	// that destination at the path /webhooks/stripe/<lane> of the address in http.webhooks. Empty: weir accepts no
+	// webhooks for the lane.
 	WebhookSecret exporter.Secret `yaml:"webhook_secret"`
-	// Whether to ask Stripe for error reports. If it isn't set, relays ask while items take the stream, unless the
-	// reports' webhook is set up. That takes one request an hour for each meter, out of half of
+	// Whether relays poll Stripe for error reports, which tell of events that Stripe has dropped after accepting them.
+	// If this isn't set, relays poll while items go through the meter event stream, unless the webhook for these
+	// reports is set up. Polling takes one request an hour for each meter, and may use up to half of
 	// reconcile.requests_per_hour. true is refused if reconcile.enabled is false.
 	PollErrorReports bool `yaml:"poll_error_reports"`
 }

@@ -20,37 +20,41 @@ func Type() exporter.Type {
 type Settings struct {
 	// Address to which items are sent, https://…. Required. weir shows and stores neither its path nor its query.
 	URL string `yaml:"url" form:"secret_path"`
-	// Signing secret, whsec_… as in Standard Webhooks, such as echo whsec_$(openssl rand -base64 32) makes. To replace it, add
-	// the new one on a second line, let the receiver use it, and then remove the old one: both sign. Empty: requests aren't
-	// signed.
+	// Signing secret, whsec_…, as in Standard Webhooks. Make one with echo whsec_$(openssl rand -base64 32). To rotate
+	// it, add the new secret on a second line, so that weir signs with both. Switch the receiver to the new secret, and
+	// then remove the old one. Empty: requests aren't signed.
 	Secret exporter.Secret `yaml:"secret"`
 	// Token that is sent as Authorization: Bearer.
 	Token exporter.Secret `yaml:"token"`
 	// Form of the request. standard: the body is the payload, as in Standard Webhooks. cloudevents: the body is a CloudEvent
 	// with the payload as its data. cloudevents_binary: the body is the payload, and the event's attributes are headers.
 	Format Format `yaml:"format" oneof:"standard cloudevents cloudevents_binary"`
-	// Source of the CloudEvents. Source and id together identify an event, so a change needs weir adopt --lane.
+	// The attribute source of the CloudEvents. Receivers identify an event by its source and id together, so you must
+	// confirm a change with weir adopt --lane.
 	Source string `yaml:"source"`
 	// Type of the CloudEvents. Empty: the item's subject_kind, such as usage.
 	EventType string `yaml:"event_type"`
 	// Networks to which the lane may connect besides the public internet, such as 10.0.0.0/8 or 127.0.0.1/32.
 	Networks []string `yaml:"networks"`
-	// Whether to send an item again if its first attempt may have arrived. Consumers must then ignore identifiers that they
-	// have seen. false: the item becomes uncertain, and a person decides.
+	// Whether to send an item again if an earlier attempt may have arrived. Consumers must then ignore identifiers that
+	// they have seen. false: the item becomes uncertain instead, and you decide whether to send it again.
 	Repeat bool `yaml:"repeat"`
-	// Statuses that reject an item at once, so that later items overtake it; [] or none for no status. auto: 400, 413 and
-	// 422, but a lane with an order tries the item again until its attempts end.
+	// HTTP statuses at which weir gives up on an item at once, without a retry, so that later items overtake it. [] or
+	// none: no status. auto: 400, 413 and 422, except in a lane with an order, which retries the item until its
+	// attempts are used up.
 	RejectStatuses *[]string `yaml:"reject_statuses"`
-	// Largest body. Items with a larger one are rejected; envelopes are quarantined.
+	// Maximum size of a request's body. An item with a larger one is rejected, or quarantined if its payload is an
+	// envelope (see envelopes).
 	MaxBody int64 `yaml:"max_body"`
-	// Maximum number of calls in flight. 0: 3 at first, then as many as the receiver answers in time, up to 32, and more if
-	// slow calls need it to reach the rate.
+	// Maximum number of calls in flight. 0: weir begins with 3, and adds more while the receiver answers in time, up to
+	// 32. It goes beyond 32 if calls are so slow that 32 can't reach the lane's rate.
 	Concurrency int `yaml:"concurrency"`
 	// Maximum number of calls a second. 0: no limit.
 	Rate float64 `yaml:"rate"`
 	// How long one call may take.
 	Timeout time.Duration `yaml:"timeout"`
-	// The longest wait of the lane if the receiver asks for fewer calls and doesn't say for how long.
+	// The longest time that the lane waits if the receiver asks for fewer calls, as with HTTP 429, and sends no
+	// Retry-After.
 	RateLimitDelay time.Duration `yaml:"rate_limit_delay"`
 
 	exporter.MessageSettings

@@ -18,8 +18,9 @@ import (
 
 // Config holds all settings.
 type Config struct {
-	// Name of this deployment, such as production. Relays send nothing from a database that belongs to another name, so a copy
-	// that staging uses can't bill production's customers. A new installation sends nothing live without it.
+	// Name of this deployment, such as production. Relays (running weir processes) send nothing from a database that
+	// belongs to a deployment with another name, so a copy that staging uses can't bill production's customers. A new
+	// installation sends nothing in live mode until you set this.
 	Home          string               `yaml:"home"`
 	Database      Database             `yaml:"database"`
 	Databases     map[string]Listed    `yaml:"databases"`
@@ -51,64 +52,75 @@ type Config struct {
 
 // Database says where the outbox is.
 type Database struct {
-	// Connection string of the database, postgres://user:password@host:port/name. It may lead through a pooler. Every command
-	// that looks at items needs it.
+	// Connection string of the database, postgres://user:password@host:port/name. It may point to a pooler, such as
+	// PgBouncer. Every command that reads items (the events and messages that weir sends) needs it.
 	URL DSN `yaml:"url"`
-	// Connection string of the same database for the replication stream, as a role that has REPLICATION and no grant. It must
-	// be a direct connection, since poolers don't pass replication on. Defaults to database.url.
+	// Connection string with which the relay reads the same database's write-ahead log (WAL). Its role needs the
+	// attribute REPLICATION, and no grants. It must be a direct connection, since poolers don't pass replication on.
+	// Defaults to database.url.
 	ReplicationURL DSN `yaml:"replication_url"`
-	// Maximum number of the relay's connections, besides the one of the stream.
+	// Maximum number of the relay's database connections, not counting the replication connection.
 	PoolSize int `yaml:"pool_size"`
 }
 
 // Replication says how the relay learns of new items.
 type Replication struct {
-	// Whether the relay reads the write-ahead log. false: it polls the table every relay.poll_interval.
+	// Whether the relay reads the write-ahead log (WAL), to learn of new rows at once. false: it polls the outbox every
+	// relay.poll_interval instead.
 	Enabled            bool `yaml:"enabled"`
 	replication.Config `yaml:",inline"`
 }
 
 // Relay has the settings of the process.
 type Relay struct {
-	// Name of the relay in lease_owner. Empty: host name and process id.
+	// Name of this relay. It is stored in the column lease_owner of the items that the relay is sending. Empty: host
+	// name and process id.
 	Owner string `yaml:"owner"`
-	// Which of the databases the relay serves: those with this group. Empty: all.
+	// Makes this relay serve only the databases that have this name as their group, in the section databases. Empty: it
+	// serves all databases.
 	Group string `yaml:"group"`
-	// How often the relay polls the table while it isn't streaming.
+	// How often the relay polls the outbox while it isn't reading the write-ahead log.
 	PollInterval time.Duration `yaml:"poll_interval"`
-	// How often the relay sweeps the whole table, in case it missed an item.
+	// How often the relay sweeps, which is to search the whole outbox for items to send, in case it has missed one.
 	SweepInterval time.Duration `yaml:"sweep_interval"`
-	// How long a stop waits for calls in flight, and then for their outcomes to be written. Set your supervisor's stop timeout
-	// to more than twice this plus 10 seconds.
+	// How long a stopping relay waits for its calls in flight. It then waits up to as long again to save their
+	// outcomes. Set your supervisor's stop timeout to more than twice this plus 10 seconds: over 70 seconds by default.
 	ShutdownGrace time.Duration `yaml:"shutdown_grace"`
 }
 
 // Lane sends the items of one exporter. The producer writes the lane's name into the column exporter.
 type Lane struct {
-	// What the lane sends to. A section of the same name has the settings for it. null accepts everything and sends nothing.
+	// Kind of destination, such as stripe or webhook. A lane is one configured destination, and its further settings
+	// are in the section with the type's name. The type null accepts everything and sends nothing.
 	Type string `yaml:"type" oneof:"types"`
-	// Whether the receiver bills the lane's items. The lane then has the rules of a meter's lane: its items can't be
-	// replayed, their identities are kept, and a pause mutes no alert. The database remembers it. Lanes for Stripe,
-	// Metronome or a meter have these rules in any case.
+	// Whether the receiver bills customers for this lane's items. true turns on the safeguards for billing: weir replay
+	// refuses the items, weir keeps the identity (unique key) of each removed item to recognise repeats, and pausing
+	// the lane mutes no alert. The database remembers true, even if you remove the setting. Lanes that send to Stripe
+	// or Metronome, or send a meter's usage, always have these safeguards.
 	Bills bool `yaml:"bills"`
-	// Which items wait for which. best_effort: none. per_key: an item waits for earlier ones with the same source and
-	// order_key. per_source: it waits for earlier ones of the same source. stop_the_line: the whole lane sends one item at a
-	// time, whatever the keys. If an item that was tried is uncertain, rejected or quarantined, the lane stops until a person
-	// has resolved it. The default for a FIFO queue is per_key.
+	// Which items must be sent in order. best_effort: none. per_key: an item waits for earlier ones with the same
+	// source and order_key. per_source: an item waits for earlier ones with the same source. stop_the_line: the whole
+	// lane sends one item at a time, whatever the keys. With stop_the_line, if weir has tried an item and given up (the
+	// item is uncertain, rejected or quarantined), the lane stops until you resolve that item. The default for a FIFO
+	// queue of SQS is per_key.
 	Order machine.Order `yaml:"order" oneof:"best_effort per_key per_source stop_the_line"`
-	// Replaces policy.horizon for this lane. Set it if the destination remembers identifiers for a longer or shorter time.
+	// This lane's deduplication window, in place of policy.horizon. Set it if the destination remembers identifiers
+	// (idempotency keys) for a longer or shorter time.
 	Horizon time.Duration `yaml:"horizon"`
-	// Which attempts the lane records for weir show. setbacks: all but a first one that is accepted, which costs nothing. all:
-	// that one too, at a row for each item. off: none but those that were taken over from another relay.
+	// Which delivery attempts the lane records for weir show. setbacks: all except a first attempt that is accepted, so
+	// the usual item costs no extra write. all: every attempt, which costs an extra row for each item. off: only
+	// attempts that were taken over from another relay.
 	History machine.History `yaml:"history" oneof:"setbacks all off"`
-	// Which items the relay removes when they are older than keep. confirmed: those that the provider's sums have confirmed.
-	// accepted: also accepted and abandoned ones, for lanes in which nothing confirms. never: none.
+	// Which items the relay deletes once they are older than keep. confirmed: those that the billing provider is known
+	// to have counted. accepted: also those that the destination has only accepted, and those that you have abandoned;
+	// use it for lanes in which nothing confirms items, such as Kafka. never: none.
 	Remove string `yaml:"remove" oneof:"confirmed accepted never"`
-	// How long an item stays after it has finished. At least 36 days for Stripe and Metronome, a day for another lane that
-	// bills, and otherwise 10 minutes.
+	// How long an item is kept after it has finished (was accepted, confirmed or abandoned). The minimum is 36 days for
+	// Stripe and Metronome, a day for any other lane that bills, and otherwise 10 minutes.
 	Keep time.Duration `yaml:"keep"`
-	// Whether a removed item leaves nothing behind, so that it is sent again if it is enqueued again. Not for usage.
-	// Defaults to true if keep is under a day. Kafka, NATS and RabbitMQ lanes that don't bill always forget.
+	// Whether weir forgets an item's identity (its unique key) when it removes the item. If the same item is enqueued
+	// again after that, it is sent again. Don't use it for usage. Defaults to true if keep is under a day. Kafka, NATS
+	// and RabbitMQ lanes that don't bill always forget.
 	ForgetIdentities bool `yaml:"forget_identities"`
 	// Settings are those of the section that Type names.
 	Settings exporter.Settings
@@ -116,14 +128,16 @@ type Lane struct {
 
 // Usage says how weir counts the rows of weir.usage. Without meters it doesn't count them.
 type Usage struct {
-	// How often the relay counts new usage. Relays on one database take turns. With 1s or less, and a meter whose every
-	// is under a minute, the stream also has usage counted in between.
+	// How often the relay adds up new raw usage, the rows of weir.usage. Relays on one database take turns. If this is
+	// 1s or less, and some meter has every set to under a minute, the relay also counts in between, as soon as the
+	// write-ahead log shows new rows.
 	Interval time.Duration `yaml:"interval"`
-	// How long counted rows of weir.usage are kept, for audits and questions. weir removes them by partitions, and only after it
-	// has proved that they are counted.
+	// How long rows of weir.usage are kept after they were counted, for audits and customers' questions. weir drops
+	// whole partitions, and only after it has checked that all their rows are counted.
 	Keep time.Duration `yaml:"keep"`
-	// How long weir.windows keeps the totals of each window after its end, at least 864h (36 days). weir removes only windows
-	// whose items are finished, and what they contained stays in the audit.
+	// How long weir.windows keeps a window after the window's end, at least 864h (36 days). A window is one tenant's
+	// total of one meter, by default for one hour. weir removes only windows whose items are finished, and the audit
+	// still includes their totals.
 	KeepWindows time.Duration `yaml:"keep_windows"`
 	// The meters, by their names in weir.usage.
 	Meters map[string]count.Meter `yaml:"meters"`
@@ -131,13 +145,15 @@ type Usage struct {
 	Tables map[string]follow.Table `yaml:"tables"`
 	// How relays compare those tables with what their rows were billed.
 	Comparison follow.ComparisonConfig `yaml:"comparison"`
-	// SQL query that says who pays. It has the columns tenant_key and customer, and may have paying, meters, exporter
-	// and name. weir migrate up stores it, and relays copy its rows into weir.customers.
+	// SQL query that says which customer at the billing provider pays for each tenant (an account in your application).
+	// It returns the columns tenant_key and customer, and may also return paying, meters, exporter and name. weir
+	// migrate up stores the query, and relays copy its rows into weir.customers.
 	CustomersQuery string `yaml:"customers_query" form:"sql"`
-	// View or table of the application to read instead of usage.customers_query, with the same columns.
+	// A view or table of yours that weir reads instead of usage.customers_query. It needs the same columns.
 	CustomersFrom string `yaml:"customers_from"`
-	// How long weir remembers events that were recorded with an id, so that each counts once. An older one that may be a
-	// repeat waits as unbilled usage. Each event takes about 200 bytes.
+	// How long weir remembers the id of an event that was recorded with one, so that a repeat counts only once. If an
+	// older event arrives and may be a repeat, it isn't billed until you decide. Each remembered event takes about 200
+	// bytes.
 	DedupeWindow time.Duration `yaml:"dedupe_window"`
 	Ingest       Ingest        `yaml:"ingest"`
 	Unbilled     Unbilled      `yaml:"unbilled"`
@@ -158,27 +174,31 @@ func (u Usage) CustomersView() string {
 
 // Reconcile says how weir confirms accepted items by Stripe's own sums.
 type Reconcile struct {
-	// Whether relays compare the items of Stripe and Metronome lanes with the provider's sums. If the key may not read
-	// those, weir delivers anyway and warns. If you set this to true yourself, weir doctor fails instead.
+	// Whether relays reconcile: compare what Stripe and Metronome lanes have sent with the provider's own sums. If the
+	// API key may not read those sums, weir still delivers, and warns. If you have set this to true explicitly, weir
+	// doctor fails instead of warning.
 	Enabled          bool `yaml:"enabled"`
 	reconcile.Config `yaml:",inline"`
 }
 
 // Retention says when the relay removes old rows. Each lane says which of its items.
 type Retention struct {
-	// How often the relay removes what is old enough. It does so more often in a busy lane, and in one with a short keep.
+	// How often the relay removes rows that have reached their retention time. It does so more often in a busy lane,
+	// and in one with a short keep.
 	Interval time.Duration `yaml:"interval"`
-	// How long recorded attempts stay. Those of items that are open or wait for a person stay in any case.
+	// How long recorded delivery attempts are kept. They stay longer if their item is still being sent, or waits for
+	// your decision.
 	History time.Duration `yaml:"history"`
 }
 
 // HTTP says where the relay listens.
 type HTTP struct {
-	// Address of metrics, health and status. Anybody who reaches it can see counts and lanes, and start an audit: keep it to
-	// this machine or a network that you trust. off: none.
+	// Address on which the relay serves metrics, health and status. Anybody who reaches it can see counts and lane
+	// names, and start an audit (a recount of the items in each state). So keep it to this machine or a network that
+	// you trust. off: no listener.
 	Listen string `yaml:"listen"`
-	// Address on which weir receives Stripe's webhooks. It must be reachable from the internet, through a proxy that speaks
-	// HTTPS. weir serves nothing else there. off: none.
+	// Address on which weir receives Stripe's webhooks. It must be reachable from the internet, through a proxy that
+	// speaks HTTPS. weir serves nothing else there. off: no listener.
 	Webhooks string  `yaml:"webhooks"`
 	Console  Console `yaml:"console"`
 }

@@ -14,16 +14,18 @@ import (
 type Listed struct {
 	// Connection string of the database, as in database.url.
 	URL DSN `yaml:"url"`
-	// Connection string for its replication stream, as in database.replication_url. Defaults to url.
+	// Connection string for reading this database's write-ahead log, as in database.replication_url. Defaults to url.
 	ReplicationURL DSN `yaml:"replication_url"`
 	// Connection string for the console, as in http.console.database_url. Defaults to url.
 	ConsoleURL DSN `yaml:"console_url"`
-	// Name of its replication slot. Empty: replication.slot, an underscore and the label, so that databases on one server differ.
+	// Name of this database's replication slot. Empty: replication.slot, an underscore and the label, as in weir_eu, so
+	// that databases on one server get different slots.
 	Slot string `yaml:"slot"`
-	// Whether relays poll this database instead of holding a slot. Each slot reads the whole server's log, so poll where many
-	// databases share a server.
+	// Whether relays poll this database instead of using a replication slot. Each slot reads the whole server's
+	// write-ahead log, so poll if many databases share a server.
 	Poll bool `yaml:"poll"`
-	// The relays that serve this database: those whose relay.group is this word, or empty.
+	// Name of the group of relays that serves this database. A relay serves it if its relay.group is this name, or is
+	// empty.
 	Group string `yaml:"group"`
 }
 

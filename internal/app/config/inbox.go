@@ -16,8 +16,8 @@ type Inbox struct {
 
 // Consumer says how long the records of one consumer stay.
 type Consumer struct {
-	// How long weir.inbox remembers that the consumer has handled a message. Relays remove older records by themselves. A message
-	// that comes again after that takes effect again.
+	// How long weir.inbox remembers that the consumer has handled a message. Relays remove older records by themselves.
+	// If the message arrives again after that, the consumer handles it a second time.
 	Keep time.Duration `yaml:"keep"`
 }
 

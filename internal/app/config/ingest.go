@@ -11,11 +11,12 @@ import (
 
 // Ingest says how weir takes usage over HTTP.
 type Ingest struct {
-	// Address on which weir takes usage as CloudEvents, at POST /v1/events. Whoever has a token may record usage of any
-	// tenant, so let requests come through a proxy that speaks HTTPS, or over a network that you trust. off: none.
+	// Address on which weir accepts usage as CloudEvents, at POST /v1/events. Whoever has a token may record usage of
+	// any tenant, unless the token is limited to some. So let requests come through a proxy that speaks HTTPS, or over
+	// a network that you trust. off: no listener.
 	Listen string `yaml:"listen"`
-	// Token that clients send, of 32 characters or more, such as openssl rand -hex 32 makes. Several tokens: each on a
-	// line. After a token, tenants=acme,globex limits it to the usage of these tenants.
+	// Token that clients must send, of 32 characters or more. Make one with openssl rand -hex 32. For several tokens,
+	// put each on its own line. To limit a token to the usage of some tenants, write tenants=acme,globex after it.
 	Token Secret `yaml:"token"`
 	// File that holds the tokens. Use it instead of token. weir reads it again when it changes, so you can add a token,
 	// let the clients use it, and then remove the old one.

@@ -15,14 +15,14 @@ type Tracing struct {
 	// Where an OpenTelemetry collector takes traces by OTLP over HTTP, such as http://localhost:4318/v1/traces. Empty: the
 	// relay records no spans.
 	URL string `yaml:"url" form:"secret_path"`
-	// Headers for the collector, such as its credentials: Name: value, each on a line.
+	// Headers for the collector, such as its credentials. Write each on its own line, as Name: value.
 	Headers Secret `yaml:"headers"`
 	// File that holds the headers. Use it instead of headers. weir reads it again when it changes.
 	HeadersFile string `yaml:"headers_file"`
-	// Name of the relay in traces: service.name.
+	// Name of the relay in traces, which is the attribute service.name.
 	Service string `yaml:"service"`
-	// Part of the attempts that is traced, from 0 to 1, of items without a traceparent. For the others, their producer has
-	// decided.
+	// Share of delivery attempts that are traced, from 0 (none) to 1 (all). It applies only to items without a
+	// traceparent. An item with one follows the sampling decision of the application that enqueued it.
 	Sample float64 `yaml:"sample"`
 }
 

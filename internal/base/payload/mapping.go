@@ -14,10 +14,11 @@ import (
 // Mapping turns features, the producer's words, into meters, Stripe's, for payloads that name a feature and no meter.
 // It is applied at an item's first attempt.
 type Mapping struct {
-	// Name of this set of rules. An item that names a feature must have it in the column mapping_version; otherwise it
-	// is quarantined as mapping_changed. Required with features.
+	// Version of the mapping, which turns your own feature names into Stripe's meters. An item that names a feature
+	// must have this version in its column mapping_version. Otherwise it is quarantined (set aside unsent) with the
+	// reason mapping_changed. Required if features is set.
 	Version string `yaml:"version"`
-	// Earlier versions whose items these rules may send too.
+	// Earlier values of version. Items that have one of them are sent too, by the present mapping.
 	AcceptedVersions []string `yaml:"accepted_versions"`
 	// The rules, by feature.
 	Features map[string]Feature `yaml:"features" entry:"feature"`
@@ -28,26 +29,27 @@ func (f *Feature) SetDefaults() { f.Format = Integer }
 
 // Feature says how the usage of a feature is reported.
 type Feature struct {
-	// Event name of the feature's meter. Required.
+	// Event name of the Stripe meter that gets this feature's usage. Required.
 	Meter string `yaml:"meter"`
-	// The meter's customer_mapping.event_payload_key. Empty: the key that meters has for this meter, else Stripe's
-	// default.
+	// Payload key in which the Stripe meter expects the customer: its customer_mapping.event_payload_key. Empty: this
+	// meter's customer_key under the lane's meters, or else Stripe's default.
 	CustomerKey string `yaml:"customer_key"`
-	// The meter's value_settings.event_payload_key. Empty: the key that meters has for this meter, else Stripe's
-	// default.
+	// Payload key in which the Stripe meter expects the value: its value_settings.event_payload_key. Empty: this
+	// meter's value_key under the lane's meters, or else Stripe's default.
 	ValueKey string `yaml:"value_key"`
-	// Which values the feature has: integer or decimal. Items with other values are quarantined.
+	// Whether the feature's values are integer or decimal. Items with other values are quarantined.
 	Format Format `yaml:"format"`
 	// Additional payload keys that the feature's items may have. Items with other keys are quarantined.
 	Dimensions []string `yaml:"dimensions"`
 	// Account that the feature's items must name, acct_…. Empty: any.
 	Account string `yaml:"account"`
-	// The only mode in which the feature is reported: live or test. Empty: both.
+	// The only mode in which the feature's usage is sent: live or test. Empty: both.
 	Mode Mode `yaml:"mode"`
-	// The cutover, as in 2026-01-01T00:00:00Z. Usage of a period that began before it belongs to the former reporter,
-	// and is quarantined. Empty: none.
+	// Time at which weir takes over reporting this feature from another program, as in 2026-01-01T00:00:00Z. Usage of a
+	// period that began earlier is that program's to report, so weir quarantines it. Empty: no cutover.
 	Cutover time.Time `yaml:"cutover"`
-	// Whether somebody else still reports the feature. Its items are then quarantined.
+	// Whether another program still reports this feature to Stripe. weir then quarantines the feature's items instead
+	// of sending them.
 	Buffered bool `yaml:"buffered"`
 }
 
@@ -136,9 +138,9 @@ func (ft *Feature) admits(e *Event, f Fields) *Problem {
 
 // MeterConfig holds the payload keys under which a meter expects customer and value.
 type MeterConfig struct {
-	// The meter's customer_mapping.event_payload_key.
+	// Payload key in which the Stripe meter expects the customer: its customer_mapping.event_payload_key.
 	CustomerKey string `yaml:"customer_key"`
-	// The meter's value_settings.event_payload_key.
+	// Payload key in which the Stripe meter expects the value: its value_settings.event_payload_key.
 	ValueKey string `yaml:"value_key"`
 }
 

@@ -17,11 +17,11 @@ import (
 
 // ComparisonConfig is the setting usage.comparison.
 type ComparisonConfig struct {
-	// Whether relays compare the recent rows of usage.tables with their bill: daily, after new settings, and before
-	// an invoice.
+	// Whether relays compare the recent rows of the tables in usage.tables with the usage that was recorded for them.
+	// They do so daily, after the settings change, and before an invoice.
 	Enabled bool `yaml:"enabled"`
-	// About how long that may keep the database busy in a day, for each meter of each table. weir doctor says if
-	// rows are left out for it.
+	// Roughly how much database time that comparison may take in a day, for each meter of each table. weir doctor says
+	// if rows are left out to stay within this time.
 	Budget time.Duration `yaml:"budget"`
 }
 

@@ -25,46 +25,57 @@ type Settings struct {
 
 // Table says what the rows of an application's table bill.
 type Table struct {
-	// The table, with its schema. Empty: the one in public that has this entry's name.
+	// The table whose writes weir bills (a followed table), with its schema. Empty: the table in the schema public that
+	// has this entry's name.
 	Table string `yaml:"table"`
-	// What the rows are. events (the default): a change is billed at the row's time. counters: it is billed when it
-	// happens, and a fall to almost 0 waits for your decision. restarting_counters: after a fall, they count from 0.
-	// lifetime_counters: they are never reset, so every fall is a refund.
+	// What a row of the table is. events (the default): one event, and a change of its value is billed at the row's
+	// time. counters: a running total, whose changes are billed when they happen; a fall to almost 0 may be a reset, so
+	// it waits for your decision. restarting_counters: a running total, and a fall means that it has begun again at 0.
+	// lifetime_counters: a running total that is never reset, so every fall is a refund.
 	Rows string `yaml:"rows" oneof:"events counters restarting_counters lifetime_counters"`
-	// SQL of the date that a counter's row is for. While it stays the same, every fall is a refund, and a change after
-	// that day is dated inside it. A row that gets a later day counts from 0.
+	// SQL expression for the date that a counter's row is for. While that date stays the same, every fall of the
+	// counter is a refund, and a change that is made after that day is billed as usage of that day. If the row gets a
+	// later date, it counts from 0 again.
 	Day string `yaml:"day" form:"sql"`
-	// SQL of the time at which the period of a counter's row begins. With period_end, it works like day.
+	// SQL expression for the start of the period that a counter's row is for. Together with period_end, it works like
+	// day.
 	PeriodStart string `yaml:"period_start" form:"sql"`
-	// SQL of the first moment after that period, as in month + interval '1 month'.
+	// SQL expression for the first moment after that period, as in month + interval '1 month'.
 	PeriodEnd string `yaml:"period_end" form:"sql"`
-	// SQL of a row's tenant. In all SQL here, other tables, functions and types need their schema.
+	// SQL expression for a row's tenant: the account in your application whose usage it is. In all SQL of this section,
+	// write other tables, functions and types with their schema.
 	Tenant string `yaml:"tenant" form:"sql"`
-	// SQL of an event's time, which must not move.
+	// SQL expression for the time of a row's event, such as created_at. A row's time must not change.
 	At string `yaml:"at" form:"sql"`
-	// SQL of a row's end, which is NULL while it runs. The meters must be time_weighted.
+	// SQL expression for the time at which a row ends, such as ended_at, for things that are billed by their duration.
+	// It is NULL while the thing is running. The table's meters must be time_weighted.
 	Until string `yaml:"until" form:"sql"`
-	// Zone of the times that have none, such as UTC or America/Los_Angeles. A new table with a date or a timestamp
-	// without a zone needs it. Empty: the zone that the table is followed with.
+	// Time zone in which weir reads dates, and timestamps without a zone, such as UTC or America/Los_Angeles. It is
+	// required for a new table that uses either. Empty: a table that weir already follows keeps its zone.
 	TimeZone string `yaml:"time_zone"`
-	// SQL condition for the rows that are billed. An event that stops meeting it is refunded.
+	// SQL condition for the rows that are billed. If an event's row changes and no longer meets it, its usage is
+	// refunded.
 	Where string `yaml:"where" form:"sql"`
-	// What a new row means if a billed row of its tenant and time was deleted. adds: it is further usage. replaces: only
-	// what the rows of that time now exceed their bill by is. Empty: that usage waits, and weir asks.
+	// What to bill if a billed row is deleted, and a new row has the same tenant and time. Say the deleted row had 100,
+	// and the new one has 120. adds: the new row is further usage, so weir bills 120 more. replaces: it is a
+	// correction, so weir bills 20 more. Empty: weir bills 20 more, and asks you about the other 100.
 	Reinserted string `yaml:"reinserted" oneof:"adds replaces"`
-	// SQL of a row's dimensions, as in jsonb_build_object('model', model).
+	// SQL expression for a row's dimensions, as in jsonb_build_object('model', model).
 	Dimensions string           `yaml:"dimensions" form:"sql"`
 	Meters     map[string]Meter `yaml:"meters"`
 }
 
 // Meter says what a row gives to one of usage.meters.
 type Meter struct {
-	// SQL of the quantity; NULL is no usage, and 0 in a plain sum of columns.
-	// Empty: the column with the meter's name, or 1 for count and unique.
+	// SQL expression for the quantity that a row bills. A result of NULL bills nothing. In a plain sum of columns, such
+	// as input + output, a NULL column counts as 0. Empty: the column with the meter's name, or 1 for count and unique
+	// meters.
 	Value string `yaml:"value" form:"sql"`
-	// SQL of what a unique meter counts, or of the thing whose level a time_weighted event gives.
+	// SQL expression for a row's key. A unique meter counts the distinct keys, such as user ids. For a time_weighted
+	// meter, the key names the thing whose level (present size) the row gives, such as a volume's id.
 	Key string `yaml:"key" form:"sql"`
-	// Time from which existing events are billed too. Empty: only rows that are inserted from now on.
+	// Also bill the events that are already in the table, if their time is this one or later. Empty: bill only rows
+	// that are inserted from now on.
 	Since time.Time `yaml:"since"`
 }
 

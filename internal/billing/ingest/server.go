@@ -21,7 +21,8 @@ type Config struct {
 	MaxBody int64 `yaml:"max_body"`
 	// Maximum number of events in a request.
 	MaxEvents int `yaml:"max_events"`
-	// Maximum size of the bodies of all requests that are being recorded. Others get 429 and Retry-After.
+	// Maximum total size of the request bodies that weir is recording at one time. Further requests get HTTP 429 with
+	// Retry-After.
 	MaxHeld int64 `yaml:"max_held"`
 }
 

@@ -30,32 +30,36 @@ type Settings map[string]Entry
 // Entry is one subscription. Without Table it has a mark and a view, and only the fields of subscription.Config.
 type Entry struct {
 	subscription.Config
-	// Outbox table that weir empties, with its schema, as in public.event_outbox. A partitioned table needs only one
-	// entry. Empty: the subscription has a mark and a view instead, and only the setting interval.
+	// Your own outbox table, with its schema, as in public.event_outbox. weir moves its pending rows: it copies them
+	// into weir.outbox as items, and then marks or deletes them. A partitioned table needs only one entry. Empty: the
+	// entry is for a table that weir reads through an added column (a mark) and a view, and interval is its only
+	// setting.
 	Table string `yaml:"table"`
-	// SQL condition for the rows that are to be sent. In all SQL here, other tables, functions and types need their
-	// schema. Empty: all rows, which needs after_move: delete.
+	// SQL condition for the rows that are still to be sent, as in status = 'pending'. In all SQL of this section, write
+	// other tables, functions and types with their schema. Empty: all rows, which needs after_move: delete.
 	Pending string `yaml:"pending" form:"sql"`
-	// SQL of the order in which rows become items, such as a serial id. Rows of one transaction that it can't tell apart
-	// keep the order of their inserts.
+	// SQL expression for the order in which rows become items, such as a serial id. If rows of one transaction have the
+	// same value, they keep the order in which they were inserted.
 	OrderBy string `yaml:"order_by" form:"sql"`
-	// SQL of the items' order_key, such as an aggregate's id. A row that can't be moved holds back the others with its
-	// order_key. Empty: rows don't wait for each other.
+	// SQL expression for the items' order_key, such as an aggregate's id. If a row can't become an item, later rows
+	// with the same order_key wait behind it. Empty: rows don't wait for each other.
 	OrderKey string `yaml:"order_key" form:"sql"`
-	// What becomes of a row once weir has its items: delete, or set followed by the assignments of an UPDATE, as in set
-	// status = 'sent'.
+	// What weir does with a row once it has made the row's items. delete deletes the row. set, followed by the
+	// assignments of an UPDATE, marks it, as in set status = 'sent'.
 	AfterMove string `yaml:"after_move" form:"sql"`
-	// SQL that is different for each row, and never used again. It names the row in reports and in its items' identity.
-	// A row that repeats the key and the items of an earlier one is dropped. Empty: the primary key, and weir watches its
-	// sequence for a restart.
+	// SQL expression whose value is different for each row, and never used again. It names the row in reports, and is
+	// part of the identity (unique key) of the row's items. A row with the same key and the same items as an earlier
+	// row counts as a repeat, and isn't sent. Empty: the primary key; weir then watches whether its sequence is
+	// restarted.
 	Key string `yaml:"key" form:"sql"`
-	// Raise this after keys were used again, as when the table's sequence was restarted. From 2 on it is part of the items'
-	// subject_ref, so a pending row is sent as a new event, unless weir recognises it as one that was sent. 0 is the same as 1.
+	// Raise this number after keys were used again, as when the table's sequence was restarted. From 2 on, it is part
+	// of the items' subject_ref. A pending row with a reused key is then sent as a new event, unless weir recognises it
+	// as a row that was already sent. 0 is the same as 1.
 	KeyVersion int `yaml:"key_version"`
-	// What becomes of a row that meets no item's where. With hold it stays pending. With skip it is marked or deleted, and
-	// never sent. Empty: hold.
+	// What weir does with a row that meets the where condition of none of the items. hold: the row stays pending. skip:
+	// the row is marked or deleted, and never sent. Empty: hold.
 	Unmatched string `yaml:"unmatched" oneof:"hold skip"`
-	// Zone of the times that have none, such as America/Los_Angeles. Empty: UTC.
+	// Time zone in which weir reads timestamps without a zone, such as America/Los_Angeles. Empty: UTC.
 	TimeZone string          `yaml:"time_zone"`
 	Items    map[string]Item `yaml:"items"`
 
@@ -64,27 +68,30 @@ type Entry struct {
 
 // Item is one of the items that a row becomes.
 type Item struct {
-	// Lane that sends the item. Empty: the one with the item's name.
+	// Lane (destination) to which the item is sent. Empty: the lane with the same name as this entry of items.
 	Lane string `yaml:"lane"`
-	// SQL condition for the rows that have this item. The setting unmatched is for a row that has no item at all.
+	// SQL condition for the rows from which weir makes this item. The setting unmatched says what happens to a row that
+	// gets no item at all.
 	Where string `yaml:"where" form:"sql"`
-	// SQL of the item's payload, a JSON object. Empty: the column payload.
+	// SQL expression for the item's payload, a JSON object. Empty: the column payload.
 	Payload string `yaml:"payload" form:"sql"`
-	// SQL of the item's tenant. Empty: the order_key.
+	// SQL expression for the item's tenant: the account in your application that it belongs to. Empty: the order_key.
 	TenantKey string `yaml:"tenant_key" form:"sql"`
-	// SQL of the item's kind, which can choose its topic. Empty: 'usage'.
+	// SQL expression for the item's kind, such as an event type. A lane can choose the topic by it. Empty: 'usage'.
 	SubjectKind string `yaml:"subject_kind" form:"sql"`
-	// SQL that says which fact the item is. Empty: the table and the row's key, as in public.event_outbox:17, followed by
-	// the item's name if that isn't its lane's. With several databases, a new entry puts the database's label in front.
+	// SQL expression for your own id of the event, by which weir recognises a repeat. Empty: the table's name and the
+	// row's key, as in public.event_outbox:17, followed by the item's name if that differs from its lane's. With
+	// several databases, a newly added table also gets the database's label in front.
 	SubjectRef string `yaml:"subject_ref" form:"sql"`
-	// The items' mode, live or test. A billing provider's lane needs the one of its key. Empty, for other lanes: live.
+	// The items' mode, live or test. In a lane to a billing provider, it is required, and must be the mode of the
+	// lane's API key. In other lanes, empty means live.
 	Mode string `yaml:"mode" oneof:"live test"`
-	// The items' mapping_version, as plain text. It is part of their identity, so weir doesn't recognise the repeat of a
-	// row that it has sent under another. Empty: 1.
+	// The items' mapping_version, as plain text and not SQL. It is part of an item's identity (unique key), so after
+	// you change it, weir doesn't recognise repeats of rows that it sent before. Empty: 1.
 	MappingVersion string `yaml:"mapping_version"`
-	// SQL of the provider's account that the item is for. Empty: the key's own.
+	// SQL expression for the account at the billing provider that the item is for. Empty: the API key's own account.
 	DestinationAccount string `yaml:"destination_account" form:"sql"`
-	// SQL of the producer's W3C trace context. Empty: none.
+	// SQL expression for the W3C trace context of the code that inserted the row. Empty: none.
 	Traceparent string `yaml:"traceparent" form:"sql"`
 
 	forProvider bool   // see NoteProviders

@@ -10,7 +10,8 @@ import (
 
 // Config says how a relay follows a subscription.
 type Config struct {
-	// How often the relay looks for new rows, at most 1m. An insert into an outbox table, or another published one, wakes it at once.
+	// How often the relay looks for new rows in the table, at most 1m. An insert into an outbox table, or into another
+	// table in weir's publication, wakes the relay at once.
 	Interval time.Duration `yaml:"interval"`
 }
 

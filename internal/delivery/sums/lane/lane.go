@@ -50,18 +50,21 @@ type Config struct {
 	Records Records
 	// Owner names this process, for people. Defaults to host:pid.
 	Owner string
-	// How long weir waits before it trusts the provider's sum of an hour, from the end of the hour and from the acceptance of its
-	// last item. Its sums follow the events with an unspecified delay. Raise it if hours often differ at first, and agree later.
+	// How long weir waits before it trusts the provider's sum for an hour. This time must have passed both since the
+	// hour ended, and since the provider accepted the hour's last item. The provider's sums lag behind the events by an
+	// unspecified time. Raise this if hours often differ at first, and agree later.
 	Grace time.Duration `yaml:"grace"`
-	// How often weir compares accepted items with the provider's sums, and asks for changes of subscriptions. Relays on one database take turns.
+	// How often weir compares accepted items with the provider's sums, and asks the provider for changes of
+	// subscriptions. Relays on one database take turns.
 	Interval time.Duration `yaml:"interval"`
-	// Maximum number of requests an hour for hourly sums. One request covers 100 hours of a
-	// customer on a meter; Metronome needs two or three for that. They count towards read_allowance, and slow down as that runs low.
+	// Maximum number of requests an hour with which weir reads the provider's hourly sums. At Stripe, one request reads
+	// 100 hours of one customer's meter; Metronome needs two or three requests for that. These requests count towards
+	// read_allowance, and weir makes fewer as that allowance runs low.
 	RequestsPerHour int `yaml:"requests_per_hour"`
-	// Maximum number of requests to the provider in any 30 days, for each lane. Billing periods come first, then
-	// invoices, then sums. With 0, weir estimates it. At Stripe it takes 200 for each paid invoice of the last month,
-	// and at least 10000; that minimum grows in proportion if you raise requests_per_hour. At Metronome it takes 200 for
-	// each customer, and at least 100000.
+	// Maximum number of read requests to the provider in any 30 days, for each lane. weir spends them on billing
+	// periods first, then on invoices, and then on hourly sums. 0: weir estimates the allowance. At Stripe, that is 200
+	// for each paid invoice of the last month, and at least 10000; this minimum grows in proportion if you raise
+	// requests_per_hour. At Metronome, it is 200 for each customer, and at least 100000.
 	Allowance int `yaml:"read_allowance"`
 	// PeriodEnds returns when the billing periods end in which tenants had usage at these times. Old items of the nearest
 	// invoice are asked about first. Nil: those with the oldest usage are.
