@@ -14,15 +14,13 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// next is Advice, unless something hinders the item that its own row doesn't show.
-func (db *Database) next(ctx context.Context, r *machine.Record, fate Fate) (lines []string) {
+// next is Advice, unless something hinders the item that its own row doesn't show. It sets the item's WaitsFor.
+func (db *Database) next(ctx context.Context, it *Item, fate Fate) (lines []string) {
+	r := it.Record
 	var err error
 	switch {
 	case r.State == machine.Pending, r.LeaseExpired():
-		var f *Flow
-		if f, err = db.Flow(ctx); err == nil {
-			lines, err = hindrance(r, f), f.BacklogErr
-		}
+		lines, err = db.hindrance(ctx, it)
 	case r.State == machine.Accepted:
 		if lines, err = db.disputed(ctx, r); lines == nil && err == nil && !r.InDoubt {
 			lines, err = db.offInvoice(ctx, r)
@@ -45,30 +43,67 @@ func (db *Database) next(ctx context.Context, r *machine.Record, fate Fate) (lin
 }
 
 // hindrance returns what keeps an item waiting for a relay, and what a person can do; or nil.
-func hindrance(r *machine.Record, f *Flow) (lines []string) {
-	l, name := &Lane{}, sanitize.Line(r.Exporter)
-	if i := slices.IndexFunc(f.Lanes, func(l *Lane) bool { return l.Lane == r.Exporter }); i >= 0 {
+func (db *Database) hindrance(ctx context.Context, it *Item) ([]string, error) {
+	f, err := db.Flow(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &Lane{Lane: it.Exporter}
+	if i := slices.IndexFunc(f.Lanes, func(l *Lane) bool { return l.Lane == it.Exporter }); i >= 0 {
 		l = f.Lanes[i]
 	}
-	top := command("shows what holds the lane up", "top")
-	switch age := r.Now.Sub(r.InsertedAt); {
+	lines := f.laneStop(l)
+	earlier, err := db.earlierItemOf(ctx, it.Record, l)
+	err = cmp.Or(err, f.BacklogErr)
+	if earlier != nil {
+		it.WaitsFor = earlier.ID
+		return append(lines, earlier.advice()...), err
+	}
+	if lines == nil {
+		lines = ownDelay(it, l)
+	}
+	switch {
+	case it.LeaseExpired():
+		const expired = "Its lease has expired: its relay died or hangs. It may have arrived. The next relay of its lane takes it over."
+		return append([]string{expired}, lines...), err
+	case lines == nil:
+		return nil, err
+	}
+	return append(lines, command("hold it back", "hold %d", it.ID), command("or never send it", "abandon %d", it.ID)), err
+}
+
+// laneStop returns why no item of a lane is sent, and what a person can do; or nil.
+func (f *Flow) laneStop(l *Lane) []string {
+	name := sanitize.Line(l.Lane)
+	switch {
 	case f.mutedRole != "":
-		lines = []string{"The relays have lost privileges.", command("lists what is missing", "doctor")}
+		return []string{"The relays have lost privileges.", command("lists what is missing", "doctor")}
 	case !f.Runs():
-		lines = []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
+		return []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
 	case !l.Runs():
-		lines = []string{"No relay runs its lane, " + name + ". Configure that lane, or correct the producer's exporter."}
+		return []string{"No relay runs its lane, " + name + ". Configure that lane, or correct the producer's exporter."}
+	case l.Paused != nil:
+		return []string{sanitize.Line("Its lane can't send, because " + l.Cause() + "."), command("says what to do", "status")}
+	}
+	return nil
+}
+
+// ownDelay returns why an item waits although its lane sends and no other item comes first; or nil.
+func ownDelay(it *Item, l *Lane) []string {
+	top := command("shows what holds the lane up", "top")
+	switch age := it.Now.Sub(it.InsertedAt); {
+	case it.State == machine.Pending && it.failure() != "":
+		when := "soon"
+		if it.NextAttemptAt.After(it.Now) {
+			when = "in " + units.Age(it.NextAttemptAt.Sub(it.Now))
+		}
+		return []string{sanitize.Line("It " + it.failure() + " The relay tries again " + when + ".")}
 	case l.Color() != "":
-		lines = []string{"Items wait in its lane (" + l.Standstill() + ").", top}
+		return []string{"Items wait in its lane (" + l.Standstill() + ").", top}
 	case age > behindAfter:
-		lines = []string{"It has waited for " + units.Age(age) + ".", top}
-	case !r.LeaseExpired():
-		return nil
+		return []string{"It has waited for " + units.Age(age) + ".", top}
 	}
-	if r.LeaseExpired() {
-		return append([]string{"Its lease has expired: its relay died or hangs. It may have arrived. The next relay of its lane takes it over."}, lines...)
-	}
-	return append(lines, command("hold it back", "hold %d", r.ID), command("or never send it", "abandon %d", r.ID))
+	return nil
 }
 
 // disputed returns what to do about an accepted item whose hour differs from the provider's sum, or nil.

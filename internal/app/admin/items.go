@@ -20,6 +20,8 @@ type Item struct {
 	Fate       Fate                `json:"-"`
 	// CarriesUsage reports that the items of its lane are billed.
 	CarriesUsage bool `json:"-"`
+	// WaitsFor is the item that an ordered lane must send, or a person must settle, before this pending one; or 0.
+	WaitsFor int64 `json:"waits_for,omitempty"`
 }
 
 // Item returns the item with the id or identifier name.
@@ -28,12 +30,26 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := inspect.Records(ctx, db, inspect.Filter{IDs: []int64{id}, Limit: 1})
+	it, err := db.readItem(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 {
+	if it == nil {
 		return nil, fmt.Errorf("no such item: %s: find items with weir list", name)
+	}
+	fate := it.Fate
+	if it.State == machine.Accepted && (it.CarriesUsage || HasUsage(it.Record)) {
+		fate = Billed // the advice for a delivered message offers a replay
+	}
+	it.Next = db.nextWithControls(ctx, it, fate)
+	return it, nil
+}
+
+// readItem returns an item without advice, or nil if there is none with the id.
+func (db *Database) readItem(ctx context.Context, id int64) (*Item, error) {
+	found, err := inspect.Records(ctx, db, inspect.Filter{IDs: []int64{id}, Limit: 1})
+	if err != nil || len(found) == 0 {
+		return nil, err
 	}
 	done, err := inspect.Operations(ctx, db, id)
 	if err != nil {
@@ -51,19 +67,14 @@ func (db *Database) Item(ctx context.Context, name string) (*Item, error) {
 			steps[i].Text = fitWords(steps[i].Text, fate)
 		}
 	}
-	it := &Item{
+	return &Item{
 		Record:       found[0],
 		Operations:   done,
 		Story:        steps,
 		Resent:       fitWords(resent(steps), fate),
 		Fate:         fate,
 		CarriesUsage: types[found[0].Exporter].CarriesUsage(),
-	}
-	if it.State == machine.Accepted && (it.CarriesUsage || HasUsage(it.Record)) {
-		fate = Billed // the advice for a delivered message offers a replay
-	}
-	it.Next = db.nextWithControls(ctx, it.Record, fate)
-	return it, nil
+	}, nil
 }
 
 // LastAttempt returns the item's latest recorded attempt, or nil.
@@ -76,11 +87,14 @@ func (it *Item) LastAttempt() *machine.Attempt {
 	return nil
 }
 
+// handedBack is the code of an attempt that a relay has ended without sending the item.
+const handedBack = "handed_back"
+
 // LastFailure returns the item's last error. If that only says that it was put back unsent, the one before comes first.
 // last_error has only the beginning of a long answer, so the rest comes from the attempt.
 func (it *Item) LastFailure() string {
 	last := deref(it.LastError)
-	if a := it.LastAttempt(); a != nil && a.Code != "" && strings.HasPrefix(last, "handed_back") {
+	if a := it.LastAttempt(); a != nil && a.Code != "" && strings.HasPrefix(last, handedBack) {
 		return a.Code + ": " + a.Detail + "; then " + last
 	}
 	if a := it.LastAttempt(); a != nil && a.Code != "" {
@@ -89,4 +103,17 @@ func (it *Item) LastFailure() string {
 		}
 	}
 	return last
+}
+
+// failure says how the sends of an open item fail, as the predicate of a sentence about the item. It is "" if none has,
+// or if the item waits on purpose.
+func (it *Item) failure() string {
+	last := strings.TrimSuffix(it.LastFailure(), ".")
+	if last == "" || it.WaitReason != "" || strings.HasPrefix(last, handedBack) {
+		return ""
+	}
+	if made := max(it.Attempts, deref(it.LastAttempt()).Number); made > 1 {
+		return fmt.Sprintf("keeps failing with %s (%d attempts so far).", last, made)
+	}
+	return "has failed with " + last + "."
 }

@@ -28,9 +28,10 @@ func PauseWords(p *control.Pause) string {
 }
 
 // nextWithControls is next, with the pause that keeps a pending item back, or the retry that ends its wait.
-func (db *Database) nextWithControls(ctx context.Context, r *machine.Record, fate Fate) []string {
+func (db *Database) nextWithControls(ctx context.Context, it *Item, fate Fate) []string {
+	r := it.Record
 	if r.State != machine.Pending {
-		return db.next(ctx, r, fate)
+		return db.next(ctx, it, fate)
 	}
 	controls, _ := control.Read(ctx, db) // the other advice is still right
 	if p := controls[r.Exporter].Pause; p != nil {
@@ -39,8 +40,8 @@ func (db *Database) nextWithControls(ctx context.Context, r *machine.Record, fat
 	if onpurpose.Doubled(r) {
 		return Advice(r, fate)
 	}
-	lines := db.next(ctx, r, fate)
-	if r.LastError == nil {
+	lines := db.next(ctx, it, fate)
+	if r.LastError == nil || it.WaitsFor != 0 {
 		return lines
 	}
 	return slices.Insert(lines, 1, command("try it now", "retry %d", r.ID))

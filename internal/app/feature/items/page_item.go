@@ -20,6 +20,7 @@ type itemPage struct {
 	Fate    admin.Fate
 	Resent  string
 	Failure string
+	Earlier int64 // see admin.Item.WaitsFor
 	Advice  []string // the lines of weir show
 	Story   []storyPart
 	Life    *lifeLine // nil unless time decides whether sending it again is safe
@@ -51,10 +52,14 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 		Fate:    it.Fate,
 		Advice:  it.Next,
 		Failure: it.LastFailure(),
+		Earlier: it.WaitsFor,
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
 	}
 	if it.State == machine.Accepted && it.Fate == admin.Delivered && !it.CarriesUsage && !admin.HasUsage(it.Record) {
 		p.Offers.Acts = append(p.Offers.Acts, offer{Act: admin.Replay.Name})
+	}
+	if it.WaitsFor != 0 { // a retry wouldn't let it pass the earlier item
+		p.Offers.Acts = slices.DeleteFunc(p.Offers.Acts, func(o offer) bool { return o.Act == admin.Retry.Name })
 	}
 	if web.GlanceOf(r).ReadOnly {
 		p.Offers = offers{}
@@ -105,6 +110,8 @@ func (p *itemPage) Title() string {
 		says = "is replaced: another item stands for it."
 	} else if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
+	} else if p.Earlier != 0 {
+		says = fmt.Sprintf("waits for item %d.", p.Earlier)
 	} else if p.LeaseExpired() {
 		says = "waits for a relay to take it over."
 	} else if why := p.Waits(); why != nil {
