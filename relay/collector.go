@@ -71,8 +71,8 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 	window := m.Series("lane_concurrency_limit",
 		"Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")
 	paused := m.Series("lane_paused",
-		"1 while the lane claims no items, else 0, by exporter and reason: unreachable, unauthorized,"+
-			" rate_limited, halted, operator (weir pause).", "exporter", "reason")
+		"1 while the lane claims no items, else 0, by exporter and reason: unreachable (no answer, or server errors),"+
+			" unauthorized, rate_limited, halted, operator (weir pause).", "exporter", "reason")
 	bills := m.Series("lane_bills",
 		"1 if the lane's items are billed, else 0, by exporter. A pause of such a lane mutes no alert.", "exporter")
 	halting := m.Series("lane_halting_item",

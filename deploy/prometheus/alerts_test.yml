@@ -140,7 +140,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'weir_streaming', values: 1x130}
-      - {series: 'weir_problems{exporter="stripe",code="paused.lane",severity="page"}', values: _x5 1x85 stale}
+      - {series: 'weir_problems{exporter="stripe",code="delayed.cant_send",severity="page"}', values: _x5 1x85 stale}
       - {series: 'weir_problems{exporter="stripe",code="job.overdue",severity="ticket"}', values: _x10 1x84 stale}
     alert_rule_test:
       - {alertname: WeirPage, eval_time: 6m}
@@ -153,7 +153,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'weir_streaming', values: 1x130}
-      - {series: 'weir_problems{exporter="stripe",code="paused.lane",severity="page"}', values: 1 stale 1 stale 1 stale 1 stale}
+      - {series: 'weir_problems{exporter="stripe",code="delayed.cant_send",severity="page"}', values: 1 stale 1 stale 1 stale 1 stale}
       - {series: 'weir_problems{exporter="stripe",code="delayed.behind",severity="page"}', values: _ 1 stale 1 stale 1 stale 1 stale}
       - {series: 'weir_problems{exporter="stripe",code="delayed.failing",severity="page"}', values: _x4 1x3 stale}
     alert_rule_test:

@@ -77,8 +77,8 @@ var (
 		Title: "No relay has a lane"})
 	Halted = problem.Declare(kind{Code: "halted.lane", Severity: page,
 		Title: "An item blocks a lane"})
-	CantSend = problem.Declare(kind{Code: "paused.lane", Severity: page,
-		Title: "A lane can't send"})
+	CantSend = problem.Declare(kind{Code: "delayed.cant_send", Severity: page,
+		Title: "A lane can't send, since its calls fail"})
 	Paused = problem.Controls.Declare(kind{Code: "paused.operator", Severity: note, Until: "you resume it",
 		Title: "A person has paused a lane"})
 	PausedTooLong = problem.Controls.Declare(kind{Code: "paused.deadline", Severity: page,

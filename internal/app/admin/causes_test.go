@@ -73,3 +73,27 @@ func TestCauseOfAPause(t *testing.T) {
 		}
 	}
 }
+
+// A destination that answers with errors is neither called unreachable, nor taken for a person's pause.
+func TestFailingDestinationIsNamedByItsAnswer(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for _, tt := range []struct{ laneType, cause, standstill, fix string }{
+		{"webhook", "http_500: no such order", "can't send: HTTP 500", "look for the error in the log of that server"},
+		{"stripe", "api_error: HTTP 503 req_1: try again", "can't send: HTTP 503", "look at the status page of Stripe"},
+		{"webhook", "timeout: no answer in 10s", "can't send: timeout", "whether the relays' hosts reach the lane's URL"},
+		{"webhook", "unreachable: connection refused", "can't send: unreachable", "whether the relays' hosts reach the lane's URL"},
+	} {
+		since := now.Add(-6 * time.Minute)
+		pause := &relay.Pause{Since: since, Latest: []relay.FailedCall{{Cause: tt.cause}}}
+		report := monitor.LaneReport{Paused: schedule.Unreachable, Pause: pause}
+		l := &Lane{Lane: "q", Since: &since}
+		l.join(&monitor.Relay{Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"q": report}}})
+		l.Settings = home.Lane{Type: tt.laneType}
+		f := &Flow{Now: now}
+		f.add(l)
+		got := standstills(f)
+		if l.Standstill() != tt.standstill || len(got) != 1 || got[0].Code != "delayed.cant_send" || !strings.Contains(got[0].Fix, tt.fix) {
+			t.Errorf("%s: the lane %s, with %+v", tt.cause, l.Standstill(), got)
+		}
+	}
+}

@@ -122,7 +122,7 @@ func (p progress) delay(now time.Time) *Delay {
 			d.Brief = "failing for " + units.Plural(p.failing, "key")
 			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
 		}
-		d.Fix += " Check that the destination is up, and that the relays' hosts reach the lane's URL."
+		d.Fix += " " + whereToLook(p.provider, p.cause())
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
 		d.Code = delivery.Doubled.Code
 		d.passes()

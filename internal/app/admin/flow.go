@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -267,9 +266,12 @@ func (l *Lane) Runs() bool {
 // Unknown reports that neither a relay nor the settings have the lane.
 func (l *Lane) Unknown() bool { return len(l.Relays) == 0 && !l.Configured }
 
+// anyDestination names where a lane sends to, unless that is a billing provider.
+const anyDestination = "the destination"
+
 // Provider names where the lane sends to.
 func (l *Lane) Provider() string {
-	return cmp.Or(provider.Of(l.Settings.Type).Name, "the destination")
+	return cmp.Or(provider.Of(l.Settings.Type).Name, anyDestination)
 }
 
 // Provider names the billing providers of the lanes that relays run, or else of the settings.
@@ -287,7 +289,7 @@ func (l *Lane) Standstill() string {
 	case l.HaltedBy != 0:
 		return "halted by an item"
 	case l.Paused != nil:
-		return "can't send: " + l.Paused.Paused
+		return "can't send: " + l.Paused.WhyStopped()
 	case l.Delay != nil:
 		return l.Delay.Brief
 	case l.StalledInTable():
@@ -321,14 +323,7 @@ func (l *Lane) failure() string {
 }
 
 // lastCall returns a paused lane's last failed call, which is zero if none is known.
-func (l *Lane) lastCall() relay.FailedCall {
-	pause := deref(l.Paused.Pause)
-	calls := slices.Concat([]relay.FailedCall{{}}, pause.Causes, pause.Latest)
-	return calls[len(calls)-1]
-}
-
-// failedStatus matches the status in the error of a call that was answered.
-var failedStatus = regexp.MustCompile(`(?:^http_|\bHTTP )([3-5]\d\d)\b`)
+func (l *Lane) lastCall() relay.FailedCall { return monitor.LastCall(l.Paused.Pause) }
 
 // Cause says why a paused lane is.
 func (l *Lane) Cause() string {
@@ -346,8 +341,8 @@ func (l *Lane) briefCause() string {
 	if l.keyHidesAccount() {
 		return l.Provider() + " doesn't say whose the new key is"
 	}
-	if status := failedStatus.FindStringSubmatch(l.lastCall().Cause); status != nil && l.Paused.Paused == schedule.Unreachable {
-		return l.Provider() + " answers with HTTP " + status[1]
+	if answer := monitor.Answer(l.lastCall().Cause); answer != "" && l.Paused.Paused == schedule.Unreachable {
+		return l.Provider() + " answers with " + answer
 	}
 	return l.Provider() + map[string]string{
 		schedule.Unreachable:  " doesn't answer",
@@ -375,6 +370,21 @@ func (l *Lane) Mend() string {
 		return "Give the lane's user access at the destination, or put valid credentials into the lane's settings"
 	}
 	return "Put a valid key into the lane's key file, or into its settings and restart the relays"
+}
+
+// WhereToLook says where to look for the cause, if a lane that mends itself can't send for long.
+func (l *Lane) WhereToLook() string { return whereToLook(l.Provider(), l.lastCall().Cause) }
+
+// whereToLook returns a sentence with the next step, for calls that keep failing with an error.
+func whereToLook(destination, failure string) string {
+	answer := monitor.Answer(failure)
+	switch {
+	case answer == "":
+		return "Check whether " + destination + " is down, and whether the relays' hosts reach the lane's URL."
+	case destination == anyDestination:
+		return "The lane's URL answers with " + answer + ", so look for the error in the log of that server."
+	}
+	return "The lane's URL answers with " + answer + ", so look at the status page of " + destination + "."
 }
 
 // MendsItself reports whether a paused lane goes on without a person.

@@ -208,7 +208,7 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 			p = p.As(problem.Ticket)
 		}
 		p.By = l.Closes
-		p.Fix = "Check whether " + l.Provider() + " is down, and whether the relays' hosts reach the lane's URL. " + p.Fix
+		p.Fix = l.WhereToLook() + " " + p.Fix
 	default:
 		p = p.As(problem.Note)
 		p.Text = "No action needed: lane " + text

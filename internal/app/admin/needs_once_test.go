@@ -60,9 +60,9 @@ func TestPauseStandsForItsEffects(t *testing.T) {
 		waiting *time.Time
 		want    string
 	}{
-		"a refused key":           {schedule.Unauthorized, nil, "paused.lane periods.failing"},
-		"an outage":               {schedule.Unreachable, &now, "account.credentials_refused paused.lane periods.failing"},
-		"an outage without items": {schedule.Unreachable, nil, "account.credentials_refused paused.lane periods.failing periods.failing unverified.sums"},
+		"a refused key":           {schedule.Unauthorized, nil, "delayed.cant_send periods.failing"},
+		"an outage":               {schedule.Unreachable, &now, "account.credentials_refused delayed.cant_send periods.failing"},
+		"an outage without items": {schedule.Unreachable, nil, "account.credentials_refused delayed.cant_send periods.failing periods.failing unverified.sums"},
 	} {
 		report := &monitor.LaneReport{Paused: tt.paused, Pause: &relay.Pause{Since: now}, Verifying: &reconcile.Verifying{Error: "no"}}
 		lane := &Lane{Lane: "stripe", Since: tt.waiting, Paused: report, Relays: []LaneRelay{{Report: report}}}

@@ -63,9 +63,9 @@ func TestWhomASituationCalls(t *testing.T) {
 		}},
 
 		"a short outage":       {"", func(s *situation) { s.outage(schedule.Unreachable, 4*time.Minute) }},
-		"a long outage":        {"paused.lane page", func(s *situation) { s.outage(schedule.Unreachable, 7*time.Minute) }},
-		"one without items":    {"paused.lane ticket", func(s *situation) { s.outage(schedule.Unreachable, time.Hour); s.lane.Since = nil }},
-		"a refused key":        {"paused.lane page", func(s *situation) { s.outage(schedule.Unauthorized, time.Second) }},
+		"a long outage":        {"delayed.cant_send page", func(s *situation) { s.outage(schedule.Unreachable, 7*time.Minute) }},
+		"one without items":    {"delayed.cant_send ticket", func(s *situation) { s.outage(schedule.Unreachable, time.Hour); s.lane.Since = nil }},
+		"a refused key":        {"delayed.cant_send page", func(s *situation) { s.outage(schedule.Unauthorized, time.Second) }},
 		"a key fails briefly":  {"", func(s *situation) { s.keyFails(4 * time.Minute) }},
 		"a key keeps failing":  {"delayed.failing page", func(s *situation) { s.keyFails(6 * time.Minute) }},
 		"a backlog":            {"delayed.behind page", func(s *situation) { waits(s, 6*time.Minute) }},

@@ -65,7 +65,7 @@ func TestNightInAShell(t *testing.T) {
 	n := night.Begin(t, night.Options{Program: self})
 	p := &onCall{newCLI(t, n.Env...), sections}
 
-	p.sees(p.reads("paused", "Do nothing to the items"), `stripe_eu.*unreachable`)
+	p.sees(p.reads("paused", "Do nothing to the items"), `stripe_eu.*can't send: HTTP 5`)
 	n.EndOutage()
 
 	p.does(p.reads("reason", "Uncertain usage"), "1 accepted, 1 sent again", "Stripe's sums say which")

@@ -83,7 +83,7 @@ func TestKeyOrOutageIsOneProblem(t *testing.T) {
 			v.enqueues("second", "live", "1", "meter", "tokens")
 			w := watchRelay(v.configured(stripeLaneFile(url, tt.key, "")).cli)
 
-			if title := awaitOnlyNeed(w.cli, "paused.lane").Title; !strings.Contains(title, tt.headline) {
+			if title := awaitOnlyNeed(w.cli, "delayed.cant_send").Title; !strings.Contains(title, tt.headline) {
 				t.Errorf("the headline is %q", title)
 			}
 			metrics := w.get(w.metrics + "/metrics")
@@ -138,7 +138,7 @@ func TestDoctorFailsForADestinationThatNeverWorked(t *testing.T) {
 	v := stripe.volume(t, "WEIR_REPLICATION_ENABLED=false")
 	v.enqueues("first", "test", "1", "meter", "tokens")
 	v.relay()
-	awaitOnlyNeed(v.cli, "paused.lane")
+	awaitOnlyNeed(v.cli, "delayed.cant_send")
 	found := laneFindings(v.cli, exitFindings)
 	if len(found) != 1 || strings.Contains(found[0].What, "No action") || !strings.Contains(found[0].Fix, "stripe.url") {
 		t.Errorf("doctor finds %+v", found)

@@ -48,7 +48,7 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ('eu', 'test', 'tokens', 'cus_1', date_bin('1 hour', now(), '2000-01-01Z'), 'sum', 12480, 12730, 'provider', '', '[]', now())`)
 	p.shows("/queue", "aren't billed or delivered until somebody acts")
-	p.shows("/", "Four things need you", `\[unserved reason queue drift paused\]`, "Not billed or delivered until you act 452items", "Preview: requeue 412",
+	p.shows("/", "Four things need you", `\[unserved reason queue drift delayed\]`, "Not billed or delivered until you act 452items", "Preview: requeue 412",
 		"9 items are rejected: ", "Stripe has 250 tokens more", `No action needed: lane eu can't send, because Stripe doesn't answer\. 20 items wait`)
 	p.db.Exec(t, anHourSQL)
 	p.looks("/", "/lanes/eu")

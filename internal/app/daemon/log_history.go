@@ -13,7 +13,7 @@ import (
 // logHistory remembers which problems the parts of a relay have logged, so that the health check doesn't repeat them.
 //
 // A part knows of its own failure first, and logs it at once. Its line has the attribute "problem", with the codes or
-// kinds under which the health check may find it, as in problem=paused.lane. A warning or an error says that the problem
+// kinds under which the health check may find it, as in problem=delayed.failing. A warning or an error says that the problem
 // has begun, and a line of level info that it has ended.
 type logHistory struct {
 	mu     sync.Mutex

@@ -39,11 +39,11 @@ func TestIncidentIsLoggedOnce(t *testing.T) {
 				<-time.After(time.Second)
 				switch step {
 				case "pause":
-					l.log.Warn(step, "problem", "paused.lane")
+					l.log.Warn(step, "problem", "delayed.cant_send")
 				case "resume":
 					l.log.Info(step, "problem", "delayed paused")
 				case "elsewhere":
-					log.With("database", "us").Warn(step, "problem", "paused.lane")
+					log.With("database", "us").Warn(step, "problem", "delayed.cant_send")
 				case "wait":
 					<-time.After(time.Hour)
 				case "none":

@@ -155,7 +155,8 @@ func (j *journal) lane(s *sample, was, l *relay.LaneStatus) {
 	switch {
 	case l.Paused == control.Paused: // the person's act tells that
 	case l.Paused != "" && !paused:
-		if j.tell(s, Event{Kind: "paused", Lane: l.Name, Level: problem.Warning.Color(), Item: l.HaltedBy}, "Lane `%s` stopped sending: %s.", l.Name, l.Paused) {
+		why := WhyStopped(l.Paused, LastCall(l.Activity.Pause).Cause)
+		if j.tell(s, Event{Kind: "paused", Lane: l.Name, Level: problem.Warning.Color(), Item: l.HaltedBy}, "Lane `%s` stopped sending: %s.", l.Name, why) {
 			j.paused[l.Name] = s.at
 			delete(j.resumed, l.Name)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/doctor"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/failover"
@@ -176,7 +177,11 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 		if l.Paused == control.Paused {
 			state = "paused by a person"
 		} else if l.Paused != "" {
-			state = "can't send: " + l.Paused
+			var failure string
+			if l.LastFailure != nil {
+				failure = l.LastFailure.Code
+			}
+			state = "can't send: " + monitor.WhyStopped(l.Paused, failure)
 		}
 		if l.Latency != nil {
 			latency = seconds(*l.Latency).Round(100 * time.Microsecond).String()
