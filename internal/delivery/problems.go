@@ -80,9 +80,9 @@ var (
 	CantSend = problem.Declare(kind{Code: "delayed.cant_send", Severity: page,
 		Title: "A lane can't send, since its calls fail"})
 	Paused = problem.Controls.Declare(kind{Code: "paused.operator", Severity: note, Until: "you resume it",
-		Title: "A person has paused a lane"})
+		Title: "A person has paused a lane", Answers: []*problem.Answer{Resume}})
 	PausedTooLong = problem.Controls.Declare(kind{Code: "paused.deadline", Severity: page,
-		Title: "A pause endangers an invoice or a horizon"})
+		Title: "A pause must end soon", Answers: []*problem.Answer{Resume}})
 	Behind = problem.Declare(kind{Code: "delayed.behind", Severity: page,
 		Title: "A lane is behind"})
 	Failing = problem.Declare(kind{Code: "delayed.failing", Severity: page,
@@ -148,3 +148,6 @@ var Setup = problem.Declare(kind{Code: "setup.*", Severity: ticket,
 // ChangeCustomer sends the items of a customer that Stripe doesn't have to the right one. That takes many transactions,
 // so it has no Apply: the console runs a part of weir replace.
 var ChangeCustomer = &problem.Answer{Verb: "send to this customer", Name: "change customer", Asks: "customer"}
+
+// Resume ends a person's pause of a lane.
+var Resume = &problem.Answer{Verb: "resume the lane", Command: "resume"}

@@ -3,7 +3,9 @@ package admin
 import (
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/lanes"
@@ -69,5 +71,28 @@ UPDATE weir.outbox SET inserted_at = now() - interval '1 hour';`+c.setUp)
 				t.Errorf("want %s with a deadline: %v; got %+v", c.code, c.deadline, all)
 			}
 		})
+	}
+}
+
+// A pause is called a danger to an invoice only if that invoice is near. It can always be ended from its problem.
+func TestPauseIsJudgedByItsDeadline(t *testing.T) {
+	const month = 30 * 24 * time.Hour
+	for name, c := range map[string]struct {
+		lasted, closesIn time.Duration
+		code, fix        string
+		severity         problem.Severity
+	}{
+		"brief, far from the invoice": {12 * time.Second, month, "paused.operator", "only if", problem.Warning},
+		"brief, near the invoice":     {12 * time.Second, 20 * time.Minute, "paused.deadline", "closes in 20m", problem.Warning},
+		"long, far from the invoice":  {6 * time.Minute, month, "paused.deadline", "only if", problem.Page},
+	} {
+		needs := overviewOf(func(s *situation) {
+			s.pause(c.lasted)
+			s.lane.Closes = s.ago(-c.closesIn)
+		}).Needs
+		if len(needs) != 1 || needs[0].Code != c.code || needs[0].Severity != c.severity ||
+			!strings.Contains(needs[0].Fix, c.fix) || len(needs[0].Decisions) != 1 {
+			t.Errorf("%s: got %+v", name, needs)
+		}
 	}
 }

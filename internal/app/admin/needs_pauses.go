@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// pauseNotice is how long before the end of a horizon a person's pause needs somebody.
+	// pauseNotice is how long before the end of a horizon, or the close of an invoice, a person's pause needs somebody.
 	pauseNotice = 45 * time.Minute
 	// forgottenAfter is how long a message may wait in a paused lane, before the pause may have been forgotten.
 	forgottenAfter = 24 * time.Hour
@@ -70,8 +70,8 @@ func (db *Database) horizonOf(l *Lane) time.Duration {
 	return db.Settings.Policy.Horizon
 }
 
-// PauseProblem describes the pause of a lane that has PausedBy. It needs a person if a horizon is near, and warns if
-// usage waits.
+// PauseProblem describes the pause of a lane that has PausedBy. It warns if usage waits. The pause must end if a horizon
+// or that usage's invoice is near, or once the lane is behind: weir may not know every customer's next invoice.
 func (f *Flow) PauseProblem(l *Lane) problem.Case {
 	pause := l.PausedBy
 	resume := "`weir resume " + sanitize.Argument(l.Lane) + "`"
@@ -79,6 +79,7 @@ func (f *Flow) PauseProblem(l *Lane) problem.Case {
 		p := k.New(fix, "%s paused lane `%s` %s ago: %s. %s.", pause.Actor, l.Lane, units.Age(f.Age(pause.Since)),
 			strings.TrimSuffix(pause.Reason, "."), openItems(l, "waits", "wait")).In(l.Lane)
 		p.Since = &pause.Since
+		p.Offer(problem.Decision{Args: problem.Args{"lane": l.Lane}})
 		return p
 	}
 	near := func(deadline *time.Time, notice time.Duration) bool {
@@ -95,8 +96,16 @@ func (f *Flow) PauseProblem(l *Lane) problem.Case {
 		p.Resend = true
 		return p
 	case bills && waiting != nil:
-		return as(delivery.PausedTooLong, "Usage that waits misses its invoice if that closes meanwhile: run "+resume+" as soon as you can.").
-			As(problem.Warning)
+		kind := delivery.Paused
+		fix := "Usage waits, and misses its invoice only if that closes before the pause ends. " + resume + " ends the pause."
+		if f.Age(*waiting) >= behindAfter {
+			kind = delivery.PausedTooLong
+		}
+		if near(l.Closes, pauseNotice) && l.Closes.After(f.Now) {
+			kind = delivery.PausedTooLong
+			fix = "Usage that waits misses its invoice, which closes in " + units.Age(l.Closes.Sub(f.Now)) + ": run " + resume + " before that."
+		}
+		return as(kind, fix).As(problem.Warning)
 	}
 	p := as(delivery.Paused, "Nothing is lost, and the order is kept. "+resume+" ends the pause.")
 	if bills && f.Age(pause.Since) > longPause || waiting != nil && f.Age(*waiting) > forgottenAfter {

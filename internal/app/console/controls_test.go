@@ -68,3 +68,40 @@ func TestControlsInABrowser(t *testing.T) {
 		}
 	}
 }
+
+// pauseWithUsage has a person pause the lane stripe, in which an item waits whose invoice is far away.
+func (s *stripeSite) pauseWithUsage() {
+	s.t.Helper()
+	s.db.Exec(s.t, `
+INSERT INTO weir.relays (owner, version, started_at, lanes) VALUES ('r', '1', now(), '{"stripe": {"type": "stripe"}}');
+INSERT INTO weir.edges (tenant_key, at) SELECT 't_a', date_trunc('second', now()) + d * interval '1 day' FROM unnest('{-1,29}'::int[]) d`)
+	s.post("/decisions", s.confirmation("/decisions", "do=pause&lane=stripe")...).has("Done.")
+	s.stage(1, "a", "")
+}
+
+func TestEachPageOfAPauseCanEndIt(t *testing.T) {
+	s := newStripeSite(t)
+	s.pauseWithUsage()
+	s.get("/queue").has("A person has paused a lane").lacks("must end")
+	var of string
+	for _, path := range []string{"/", "/lanes/stripe", "/queue"} {
+		of = s.get(path).find(`name="of" value="([^"]*)">Preview: resume`)
+		s.post("/decisions", "of", of).has("End the pause of a lane?", "Lane stripe is paused by oncall")
+	}
+	s.post("/decisions", s.confirmation("/decisions", of)...).has("Done.")
+	s.counts(0, "weir.lane_controls WHERE paused_at IS NOT NULL")
+	s.get("/queue").lacks("paused")
+}
+
+func TestPauseInABrowser(t *testing.T) {
+	s := newStripeSite(t)
+	tab := s.tab()
+	s.pauseWithUsage()
+	for _, path := range []string{"/queue", "/lanes/stripe", "/"} {
+		s.check(tab, path)
+	}
+	tab.Click("Preview: resume")
+	tab.Fill("Why", "the maintenance is over")
+	tab.Click("Resume the lane")
+	tab.Wait("Lane stripe is resumed.")
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/delivery/purpose"
@@ -16,7 +17,7 @@ import (
 // laneButtons are the commands that the page of controls runs, by their keys.
 var laneButtons = map[string]*problem.Answer{
 	"pause":  {Verb: "pause the lane", Command: "pause"},
-	"resume": {Verb: "resume the lane", Command: "resume"},
+	"resume": delivery.Resume,
 }
 
 // controlsPage lets a person pause, resume and retry a lane, and replay its messages.
