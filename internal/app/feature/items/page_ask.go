@@ -17,7 +17,8 @@ import (
 func (c *site) askForPreview(w http.ResponseWriter, r *http.Request) error {
 	request, err := c.previewRequest(r)
 	if err != nil && r.PostForm.Has("since") {
-		return c.refuseReplay(w, r, err)
+		c.Redirect(w, r, "/controls", replayFilter(r))
+		return nil
 	}
 	if err != nil {
 		return err
@@ -71,8 +72,8 @@ func (c *site) previewRequest(r *http.Request) (q admin.Request, err error) {
 		q.Hour = reconcile.Query{Customer: of.Get("customer"), Meter: of.Get("meter"), From: hour, To: hour.Add(time.Hour)}
 		return q, err
 	}
-	for _, field := range []string{"lane", "since", "until", "kind", "tenant"} { // of the form for a replay
-		of[field] = append(of[field], r.PostForm[field]...)
+	for field, entered := range replayFilter(r) {
+		of[field] = append(of[field], entered...)
 	}
 	ticked := r.PostForm.Has("ticked")
 	if ticked {

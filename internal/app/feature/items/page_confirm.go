@@ -16,34 +16,38 @@ import (
 )
 
 // confirm handles POST /previews/{token}. It answers when the act is done, or when the first of several batches is.
+// A refusal has an address of its own too, so that Back and Reload send no form.
 func (c *site) confirm(w http.ResponseWriter, r *http.Request) error {
 	p, err := c.previewed(r)
 	if err != nil {
 		return err
 	}
-	page := &previewPage{Preview: p, User: web.UserOf(r), Reason: strings.Join(strings.Fields(r.PostForm.Get("reason")), " ")}
+	user := web.UserOf(r)
+	form := refusal{Reason: strings.Join(strings.Fields(r.PostForm.Get("reason")), " ")}
 	refuse := func(status int) error {
-		c.Show(w, r, page.view(status))
+		form.status = status
+		c.Jobs.Keep(refusalName(r, p), form)
+		c.Redirect(w, r, "/previews/"+p.Token, "refused", true)
 		return nil
 	}
 	ticked := r.PostForm.Has("twice")
 	if p.Act != nil {
-		page.Reason, ticked = p.Act.Reason, true // it is taken up again
+		form.Reason, ticked = p.Act.Reason, true // it is taken up again
 	}
-	page.ReasonWrong, page.TickMissing = admin.CheckReason(page.Reason) != nil, p.Risky > 0 && !ticked
+	form.ReasonWrong, form.TickMissing = admin.CheckReason(form.Reason) != nil, p.Risky > 0 && !ticked
 	switch {
 	case p.Act != nil && p.Act.FinishedAt != nil:
 		c.Redirect(w, r, fmt.Sprint("/operations/", p.Act.ID), "again", true)
 		return nil
 	case p.Lapsed:
 		return refuse(http.StatusGone)
-	case page.ReasonWrong || page.TickMissing:
+	case form.ReasonWrong || form.TickMissing:
 		return refuse(http.StatusUnprocessableEntity)
 	}
 
 	web.Extend(w, 10*time.Minute)
-	err = c.perform(r.Context(), p, admin.Confirmation{Token: p.Token, By: machine.Operator{Actor: page.User.Name, Reason: page.Reason}, MayBillTwice: ticked})
-	if errors.As(err, &page.Changed) {
+	err = c.perform(r.Context(), p, admin.Confirmation{Token: p.Token, By: machine.Operator{Actor: user.Name, Reason: form.Reason}, MayBillTwice: ticked})
+	if errors.As(err, &form.Changed) {
 		return refuse(http.StatusConflict)
 	}
 	if err != nil {

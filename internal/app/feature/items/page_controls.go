@@ -44,18 +44,25 @@ const mostCounted = 10_000
 // More reports whether the lane may have more items than were counted.
 func (l controlledLane) More() bool { return l.Waiting+l.InFlight == mostCounted }
 
-// refuseReplay answers a wrong value in the form for a replay with that form.
-func (c *site) refuseReplay(w http.ResponseWriter, r *http.Request, wrong error) error {
-	p := &controlsPage{Query: r.PostForm, Replayable: r.PostForm["lane"], FormToken: web.UserOf(r).FormToken}
-	v, err := (&web.View{Template: "controls", Nav: "Controls", Data: p}).Refuse(wrong)
-	if err == nil {
-		c.Show(w, r, v)
+// replayFields are those of the form for a replay.
+var replayFields = []string{"lane", "since", "until", "kind", "tenant"}
+
+// replayFilter returns what a request has entered in the form for a replay.
+func replayFilter(r *http.Request) url.Values {
+	entered := url.Values{}
+	for _, field := range replayFields {
+		entered[field] = r.PostForm[field]
 	}
-	return err
+	return entered
 }
 
 func (c *site) controls(r *http.Request) (*web.View, error) {
 	ctx := r.Context()
+	query := r.URL.Query()
+	if _, wrong := c.filter(r, query); wrong != nil { // a refused replay leads here, to its form alone
+		p := &controlsPage{Query: query, Replayable: query["lane"], FormToken: web.UserOf(r).FormToken}
+		return (&web.View{Data: p}).Refuse(wrong)
+	}
 	lanes, err := purpose.Read(ctx, c.Read, c.Read.Settings)
 	if err != nil {
 		return nil, err
@@ -65,7 +72,7 @@ func (c *site) controls(r *http.Request) (*web.View, error) {
 		return nil, err
 	}
 	from := monitor.ReadOpenFrom(ctx, c.Read)
-	p := &controlsPage{ReadOnly: web.GlanceOf(r).ReadOnly, FormToken: web.UserOf(r).FormToken}
+	p := &controlsPage{Query: query, ReadOnly: web.GlanceOf(r).ReadOnly, FormToken: web.UserOf(r).FormToken}
 	for name, asked := range controls {
 		if _, listed := lanes[name]; !listed && asked.Pause != nil {
 			lanes[name] = purpose.Lane{}

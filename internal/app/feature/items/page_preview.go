@@ -22,12 +22,21 @@ type previewPage struct {
 	*admin.Preview
 	User     web.User
 	ReadOnly bool // the console's database role is
+	refusal
+}
 
-	// Of a confirmation that was refused:
+// refusal is why a confirmation was refused, and what the person had written.
+type refusal struct {
 	Reason      string
 	ReasonWrong bool
 	TickMissing bool
 	Changed     *admin.ChangedError
+	status      int
+}
+
+// refusalName is the name under which the console keeps the latest refusal of the request's user and preview.
+func refusalName(r *http.Request, p *admin.Preview) string {
+	return "refusal " + p.Token + " " + web.UserOf(r).Name
 }
 
 func (c *site) previewed(r *http.Request) (*admin.Preview, error) {
@@ -46,11 +55,12 @@ func (c *site) preview(r *http.Request) (*web.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return (&previewPage{Preview: p, User: web.UserOf(r), ReadOnly: web.GlanceOf(r).ReadOnly}).view(http.StatusOK), nil
-}
-
-func (p *previewPage) view(status int) *web.View {
-	return &web.View{Template: "preview", Title: "Preview " + p.Token, Nav: p.From(), Data: p, Status: status}
+	page := &previewPage{Preview: p, User: web.UserOf(r), ReadOnly: web.GlanceOf(r).ReadOnly}
+	unfinished := p.Act == nil || p.Act.FinishedAt == nil
+	if j := c.Jobs.Find(refusalName(r, p)); j != nil && unfinished && r.URL.Query().Has("refused") {
+		page.refusal = j.Result.(refusal)
+	}
+	return &web.View{Template: "preview", Title: "Preview " + p.Token, Nav: page.From(), Data: page, Status: page.status}, nil
 }
 
 // previewFile exports whom a preview concerns.
