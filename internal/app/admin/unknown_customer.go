@@ -105,10 +105,7 @@ func (m Misaddressed) Command() string {
 }
 
 // ToCustomer returns the correction that gives items another customer.
-func ToCustomer(id string) Correction {
-	change, _ := json.Marshal(map[string]string{"customer": id}) // a map of texts: it can't fail
-	return Correction{Payload: string(change)}
-}
+func ToCustomer(id string) Correction { return CorrectionOf("customer", id) }
 
 // target returns an item's usage, with the customer and the meter of its replacement.
 func (c *Correction) target(r *machine.Record) Usage {

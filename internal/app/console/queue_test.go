@@ -116,18 +116,39 @@ func TestReadersSeeNoQuoteOfAMaskedValue(t *testing.T) {
 	}
 }
 
-// What is above the items fits in two screens.
+// Each reason is told once, however many there are.
+func TestQueueShowsEachReasonOnce(t *testing.T) {
+	s := newStripeSite(t)
+	codes := []string{"meter_inactive", "meter_unknown", "timestamp_invalid"}
+	for i, code := range codes {
+		s.stage(6-i, code[:7], code)
+	}
+	page := s.get("/queue").has("6 items are quarantined", "5 items are quarantined", "4 items are quarantined", "15 seat_minutes")
+	for _, code := range codes {
+		reason := admin.ReasonFor(machine.Quarantined, code)
+		if strings.Count(page.Text, reason.Words) != 1 || strings.Count(page.Text, reason.Mend) != 1 {
+			t.Errorf("want the words and the advice of %s once in:\n%s", code, page.Text)
+		}
+	}
+}
+
+// The first item begins on a phone's first screen, however long the advice is. On a desktop, the advice needs no click.
 func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	s := newStripeSite(t)
 	tab := s.tab()
-	s.stage(6, "a", "meter_inactive")
+	s.stage(6, "a", "meter_unknown")
 	s.stage(4, "b", "timestamp_invalid")
 	s.check(tab, "/queue")
+	tab.Open(s.url("/queue"))
+	tab.Wait("If the name is mistyped")
 	tab.Window(phoneWidth, phoneHeight, "light")
 	var top float64
-	if tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top); top > 2*phoneHeight {
+	if tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top); top > phoneHeight {
 		t.Errorf("the first item is %.0f pixels down", top)
 	}
 	t.Logf("the first item is %.0f pixels down", top)
 	shoot(tab, "queue-of-ten")
+	tab.Click("How to fix it")
+	tab.Wait("If the name is mistyped", "Preview: requeue 6")
+	shoot(tab, "queue-of-ten-open")
 }

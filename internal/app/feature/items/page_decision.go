@@ -150,6 +150,9 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 		p.Answer = problem.AnswerOf(key)
 		p.From = "Queue"
 	}
+	if key == correctItems.Key() {
+		p.Answer = correctItems
+	}
 	if p.Answer == nil {
 		return nil, web.BadRequest("The console has no action %q.", key)
 	}
@@ -159,9 +162,13 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 	if p.Answer.Asks != "" && r.PostForm.Has("value") {
 		p.Args[p.Answer.Asks] = strings.TrimSpace(r.PostForm.Get("value"))
 	}
-	p.Command = c.features.Answering(p.Answer, p.Args)
-	if p.Answer == delivery.ChangeCustomer {
+	switch p.Answer {
+	case delivery.ChangeCustomer:
 		p.Command = changeCustomerCommand()
+	case correctItems:
+		p.Command = correctItemsCommand()
+	default:
+		p.Command = c.features.Answering(p.Answer, p.Args)
 	}
 	if p.Command == nil {
 		return nil, web.BadRequest("The console has no command for %q.", key)

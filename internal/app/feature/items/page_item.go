@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ type itemPage struct {
 	Story   []storyPart
 	Life    *lifeLine // nil unless time decides whether sending it again is safe
 	Offers  offers
+	Steps   []step // that correct the item
 	Intent  string
 }
 
@@ -61,8 +63,16 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 	if it.WaitsFor != 0 { // a retry wouldn't let it pass the earlier item
 		p.Offers.Acts = slices.DeleteFunc(p.Offers.Acts, func(o offer) bool { return o.Act == admin.Retry.Name })
 	}
+	if why := p.Waits(); why != nil {
+		for _, m := range why.Remedies() {
+			if m.Field != "" {
+				p.Steps = append(p.Steps, correctionStep(m, url.Values{"id": {fmt.Sprint(id)}}))
+			}
+		}
+	}
 	if web.GlanceOf(r).ReadOnly {
 		p.Offers = offers{}
+		p.Steps = nil
 	}
 	p.Life = newLifeLine(it, c.Read.Settings.Promises(it.Exporter))
 	return &web.View{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil

@@ -2,9 +2,12 @@ package items
 
 import (
 	"context"
+	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -82,4 +85,35 @@ func (r itemRow) Waits() *admin.Reason {
 		return nil
 	}
 	return new(admin.ReasonOf(r.Record))
+}
+
+// step is the button of a remedy, for some items.
+type step struct {
+	Label string
+	// Query asks for the preview. If the remedy Corrects a field, it is that of the page which asks for the value.
+	Query    url.Values
+	Corrects bool
+}
+
+// correctionStep returns the step of a remedy that has a Field.
+func correctionStep(m admin.Remedy, selection url.Values) step {
+	query := maps.Clone(selection)
+	query.Set("field", m.Field)
+	query.Set("preset", m.Preset)
+	return step{Label: "Replace with another " + m.Field, Query: query, Corrects: true}
+}
+
+// stepsOf returns the steps for all items of a group.
+func stepsOf(g admin.Group) (all []step) {
+	for _, m := range g.Remedies() {
+		selection := url.Values{"state": {string(g.State)}, "reason": {g.Code}}
+		if m.Field != "" {
+			all = append(all, correctionStep(m, selection))
+			continue
+		}
+		selection.Set("act", m.Act)
+		selection.Set("as", m.As)
+		all = append(all, step{Label: offer{Act: m.Act, As: m.As}.Label() + " " + web.Number(g.Items), Query: selection})
+	}
+	return all
 }

@@ -27,8 +27,8 @@ type queuePage struct {
 	Now     time.Time
 	LastAct *action.Act // if nothing waits
 
-	Kinds    []kindOfCases // those that the title and the badge count, but for OfItems
-	OfItems  []problem.Case
+	Kinds    []kindOfCases      // those that the title and the badge count, except the problems of items
+	dropped  []problem.Decision // about the customers that Stripe doesn't have
 	NeedsErr error
 	Usage    bool // some isn't billed, and is no item
 	Unbilled unbilled.Usage
@@ -130,7 +130,7 @@ func (p *queuePage) read(r *http.Request, c *web.Site) error {
 	p.Title = o.Needed()
 	for _, need := range o.Needy() {
 		if admin.OfItems(need) {
-			p.OfItems = append(p.OfItems, need)
+			p.dropped = append(p.dropped, need.Decisions...)
 			continue
 		}
 		title := need.Kind().Title
@@ -153,7 +153,6 @@ type kindOfCases struct {
 // shownCase is a case with the buttons of its decisions.
 type shownCase struct {
 	problem.Case
-	ShowsFix  bool
 	Decisions []shownDecision
 	FormToken string
 }
@@ -168,9 +167,9 @@ type button struct {
 	Of string // see formOf
 }
 
-// Show prepares a case for the template. The step for items is in the table of their reasons.
+// Show prepares a case for the template.
 func (p *queuePage) Show(c problem.Case) shownCase {
-	shown := shownCase{Case: c, ShowsFix: !admin.OfItems(c), FormToken: p.FormToken}
+	shown := shownCase{Case: c, FormToken: p.FormToken}
 	for _, d := range c.Decisions {
 		var buttons []button
 		for _, key := range d.Answers {
@@ -188,8 +187,30 @@ func (c shownCase) Full() bool { return len(c.Decisions) >= problem.MostDecision
 
 func (p *queuePage) Gone() int64 { return -p.Fresh }
 
-// Chosen reports whether the filter names a group's reason.
-func (p *queuePage) Chosen(g admin.Group) bool { return slices.Contains(p.Filter["reason"], g.Code) }
+// shownReason is the items that wait for one reason, with a button for each step that its advice names.
+type shownReason struct {
+	shownCase
+	Group admin.Group
+	Steps []step
+	// Chosen reports that the page's filter names the reason.
+	Chosen bool
+}
+
+// Reasons returns the groups of the queue. They stand for the overview's problems of items, which the page leaves out.
+func (p *queuePage) Reasons() (all []shownReason) {
+	for i, c := range p.Cases() {
+		g := p.Groups[i]
+		if g.NeedsCustomer() {
+			c.Decisions = p.dropped
+		}
+		reason := shownReason{shownCase: p.Show(c), Group: g, Chosen: slices.Contains(p.Filter["reason"], g.Code)}
+		if !p.ReadOnly {
+			reason.Steps = stepsOf(g)
+		}
+		all = append(all, reason)
+	}
+	return all
+}
 
 // queueFile exports all items of the queue that match.
 func (c *site) queueFile(r *http.Request) (*web.View, error) { return c.export(r, true) }

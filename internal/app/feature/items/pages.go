@@ -18,6 +18,7 @@ func pages(s *web.Site, features kit.Features) []web.Route {
 		{Pattern: "/queue", Menu: "Queue", Key: "q", Rank: 30, Template: "queue", Read: c.queue, Parameters: anyFilter, Badge: s.Needy},
 		{Pattern: "/queue.csv", Read: c.queueFile, Parameters: anyFilter},
 		{Pattern: "/queue.ndjson", Read: c.queueFile, Parameters: anyFilter},
+		{Pattern: "/correction", Menu: "Queue", Template: "correction", Read: c.correction, Parameters: anyFilter},
 		{Pattern: "/controls", Menu: "Controls", Key: "p", Rank: 45, Template: "controls", Read: c.controls, Parameters: replayFields},
 		{Pattern: "/decisions", Post: c.decide, Read: c.backToButton, Parameters: []string{"from"}},
 		{Pattern: "/decisions/{name}", Template: "decision", Read: c.decision, Parameters: []string{"from"}},

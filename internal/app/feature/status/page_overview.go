@@ -55,12 +55,17 @@ func (c *site) overview(r *http.Request) (*web.View, error) {
 	return &web.View{Data: p, Live: "main"}, nil
 }
 
-// LargestGroup returns the group of the queue that a problem is about, or nil.
+// LargestGroup returns the group of the queue that a problem is about, if one preview is all that its advice names.
+// Otherwise it returns nil, and the problem leads to the queue.
 func (p *overviewPage) LargestGroup(n problem.Case) *admin.Group {
 	if !n.Is(delivery.Queued) || p.Queue == nil || len(p.Queue.Groups) == 0 {
 		return nil
 	}
-	return &p.Queue.Groups[0]
+	g := &p.Queue.Groups[0]
+	if !slices.Equal(g.Remedies(), []admin.Remedy{{Act: g.Act}}) {
+		return nil
+	}
+	return g
 }
 
 // Resumes reports whether resuming its lane ends a problem.
