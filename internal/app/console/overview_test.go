@@ -101,7 +101,7 @@ SELECT 'relay-' || n, '1', to_timestamp(n), now() + interval '1 day', '{"eu": {"
 	p.get("/lanes/eu").has("A relay can't send in eu", "permission denied → grant it")
 	report(2, troubled, monitor.LaneReport{Paused: schedule.Unauthorized, Pause: &relay.Pause{}})
 	p.get("/lanes/eu").has("Stripe refuses weir's credentials. It needs you.")
-	p.shows("/", "Two things need you", `\[trouble paused polling\]`)
+	p.shows("/", "Two things need you", `\[trouble delayed polling\]`)
 }
 
 func TestLostAndBilledTwice(t *testing.T) {

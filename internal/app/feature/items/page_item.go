@@ -21,7 +21,7 @@ type itemPage struct {
 	Fate    admin.Fate
 	Resent  string
 	Failure string
-	Earlier int64 // see admin.Item.WaitsFor
+	Earlier int64    // see admin.Item.WaitsFor
 	Advice  []string // the lines of weir show
 	Story   []storyPart
 	Life    *lifeLine // nil unless time decides whether sending it again is safe

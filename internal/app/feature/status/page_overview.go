@@ -69,7 +69,9 @@ func (p *overviewPage) LargestGroup(n problem.Case) *admin.Group {
 }
 
 // Resumes reports whether resuming its lane ends a problem.
-func (*overviewPage) Resumes(n problem.Case) bool { return slices.Contains(n.Kind().Answers, delivery.Resume) }
+func (*overviewPage) Resumes(n problem.Case) bool {
+	return slices.Contains(n.Kind().Answers, delivery.Resume)
+}
 
 // Items returns the numbers of a lane's items for the table of states.
 func (p *overviewPage) Items(l *admin.Lane) map[machine.State]int64 {
