@@ -49,8 +49,8 @@ var incidents = map[string][]incident{
 		{"three tenants have usage set aside", usageSetAside, []string{"tables"}},
 	},
 	"stripe": {
-		{"the key expires", expiredKey, []string{"paused"}},
-		{"Stripe answers 503", stripeDown, []string{"paused"}},
+		{"the key expires", expiredKey, []string{"delayed"}},
+		{"Stripe answers 503", stripeDown, []string{"delayed"}},
 	},
 	"roles": {
 		{"the relays lose all their tables", lostGrants, []string{"trouble"}},
