@@ -18,6 +18,24 @@ import (
 
 // Explain says why a customer is billed what it is billed, by all databases. One of several may take patience for each step.
 func Explain(ctx context.Context, all shards.Set, patience time.Duration, q explained.Query) (*explained.Report, error) {
+	r, err := explained.Read(ctx, explainConfig(all, patience), q)
+	return r, asInputError(err)
+}
+
+// Outline returns what is known of Explain's report without reading an item.
+func Outline(ctx context.Context, all shards.Set, patience time.Duration, q explained.Query) (*explained.Outline, error) {
+	o, err := explained.ReadOutline(ctx, explainConfig(all, patience), q)
+	return o, asInputError(err)
+}
+
+func asInputError(err error) error {
+	if errors.Is(err, explained.ErrQuery) {
+		return action.Inputf("%w", err)
+	}
+	return err
+}
+
+func explainConfig(all shards.Set, patience time.Duration) explained.Config {
 	c := explained.Config{Lanes: map[string]explained.Lane{}, Patience: patience, HeldFor: func(reason string) string {
 		words := count.HeldFor(reason).Title
 		return strings.ToLower(words[:1]) + words[1:]
@@ -36,11 +54,7 @@ func Explain(ctx context.Context, all shards.Set, patience time.Duration, q expl
 		p := provider.Of(l.Type)
 		c.Lanes[name] = explained.Lane{Provider: p.Name, Aliases: p.Aliases, Features: all[0].Settings.Features(name)}
 	}
-	r, err := explained.Read(ctx, c, q)
-	if errors.Is(err, explained.ErrQuery) {
-		err = action.Inputf("%w", err)
-	}
-	return r, err
+	return c
 }
 
 // readUnbilled returns as much of the unbilled usage as can be read.

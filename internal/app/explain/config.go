@@ -17,7 +17,8 @@ type Config struct {
 	Lanes map[string]Lane
 	// Events has the provider's name for each of weir's meters.
 	Events map[string]string
-	// Patience is how long one of several databases may take for a step before the report goes on without it. Required.
+	// Patience is how long one of several databases may take for a step before the report goes on without it. A step
+	// that reads items may take ItemsPatience. Required.
 	Patience time.Duration
 	// HeldFor returns the words for a value of weir.windows.held. Required.
 	HeldFor func(reason string) string

@@ -32,12 +32,14 @@ type source struct {
 	comparisons []follow.Comparison
 	takenBack   []takenFromBill
 	notes       []string // about those of the three that couldn't be read
+	timedOut    bool     // that is why one of them couldn't
 }
 
 // goOnWithout notes that a part couldn't be read, unless err is nil. The database stays in the report.
 func (d *source) goOnWithout(note string, err error) {
 	if err != nil {
 		d.notes = append(d.notes, note+": "+pgerr.Text(err)+".")
+		d.timedOut = d.timedOut || IsTimeout(err)
 	}
 }
 

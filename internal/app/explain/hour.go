@@ -139,7 +139,7 @@ func (b *book) statuses() (all []StatusSum) {
 func (r *reader) listItems(ctx context.Context, hour *book, into *Detail) error {
 	var mu sync.Mutex
 	all := []Item{}
-	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
+	err := r.forItems().each(ctx, func(ctx context.Context, d *source) error {
 		features := []string{}
 		for _, i := range hour.items {
 			if i.in == d {

@@ -24,6 +24,8 @@ type reader struct {
 	q       Query
 	sources sources
 
+	outlining bool // it reads no item: see ReadOutline
+
 	lines     []*line
 	aliases   aliases
 	cancelled []string // identifiers
@@ -31,8 +33,8 @@ type reader struct {
 	books     []*book  // of the bills
 }
 
-// Read returns the report for a query.
-func Read(ctx context.Context, c Config, q Query) (*Report, error) {
+// newReader checks a query, and returns the reader for it.
+func newReader(c Config, q Query) (*reader, error) {
 	q.Name, q.Hour = strings.TrimSpace(q.Name), q.Hour.UTC().Truncate(time.Hour)
 	switch {
 	case q.Name == "":
@@ -48,23 +50,37 @@ func Read(ctx context.Context, c Config, q Query) (*Report, error) {
 	for _, d := range c.Databases {
 		r.sources.all = append(r.sources.all, &source{Database: d})
 	}
+	return r, nil
+}
+
+// findBooks finds the customers and the periods that the query names, and reads their usage.
+func (r *reader) findBooks(ctx context.Context) error {
 	if err := r.find(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	r.joinAliases()
 	r.Customers = ledger.Names(r.Customers)
-	at := cmp.Or(q.At, q.Hour)
+	at := cmp.Or(r.q.At, r.q.Hour)
 	err := r.readPeriods(ctx, at)
 	if _, latest := r.extent(); err == nil && len(r.books) == 0 && at.IsZero() && r.Kind != "invoice" && !latest.IsZero() && latest.Before(r.At) {
 		err = r.readPeriods(ctx, latest)
 	}
+	return err
+}
+
+// Read returns the report for a query.
+func Read(ctx context.Context, c Config, q Query) (*Report, error) {
+	r, err := newReader(c, q)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.findBooks(ctx); err != nil {
 		return nil, err
 	}
 	for _, b := range r.books {
 		r.Bills = append(r.Bills, b.bill())
 	}
-	if !q.Hour.IsZero() {
+	if !r.q.Hour.IsZero() {
 		if err := r.readHour(ctx); err != nil {
 			return nil, err
 		}
@@ -193,7 +209,7 @@ func (r *reader) readPeriods(ctx context.Context, at time.Time) error {
 	if len(bounds) == 0 {
 		return nil
 	}
-	if err := r.readBooks(ctx, c, bounds); err != nil {
+	if err := r.readBooks(ctx, c, bounds); err != nil || r.outlining {
 		return err
 	}
 	if r.levels = r.summedLevels(); len(r.levels) > 0 {
@@ -257,10 +273,13 @@ func (r *reader) summedLevels() (names []string) {
 // readBooks reads the usage between some bounds, and sorts it into books.
 func (r *reader) readBooks(ctx context.Context, c *calendar, bounds []time.Time) error {
 	r.books = nil
-	err := r.sources.each(ctx, func(ctx context.Context, d *source) error {
+	err := r.forItems().each(ctx, func(ctx context.Context, d *source) error {
 		return pgx.BeginTxFunc(ctx, d.Pool, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
 			if _, err := tx.Exec(ctx, hashingSQL); err != nil {
 				return fetch.Wrap("read usage", err)
+			}
+			if r.outlining {
+				return r.readTotals(ctx, tx, d, bounds)
 			}
 			return r.readUsage(ctx, tx, d, bounds, c.fixed())
 		})
@@ -270,6 +289,17 @@ func (r *reader) readBooks(ctx context.Context, c *calendar, bounds []time.Time)
 	}
 	r.sort(c)
 	return nil
+}
+
+// ItemsPatience is how long one of several databases may take to read a customer's items.
+const ItemsPatience = time.Hour
+
+// forItems returns the sources for a step that reads items. Those have answered before, so a slow one isn't hanging.
+func (r *reader) forItems() sources {
+	if r.outlining {
+		return r.sources
+	}
+	return sources{all: r.sources.all, patience: ItemsPatience}
 }
 
 // readUsage reads a database's items and windows between some bounds. fixed are the times at which invoices were fixed.

@@ -3,6 +3,7 @@ package explain
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fanout"
@@ -34,6 +35,14 @@ func (s sources) each(ctx context.Context, do func(context.Context, *source) err
 		return nil
 	}
 	return s.failures()
+}
+
+// IsTimeout reports whether an error of Read comes from a statement_timeout.
+func IsTimeout(err error) bool { return pgerr.Is(err, "57014") }
+
+// TimedOut reports whether the report lacks a database or a part because of a statement_timeout.
+func (r *Report) TimedOut() bool {
+	return slices.ContainsFunc(r.reader.sources.all, func(d *source) bool { return d.timedOut || IsTimeout(d.err) })
 }
 
 // read returns the databases that haven't failed.
