@@ -23,7 +23,9 @@
 //   - Packed items give the same answers as others. Packs, and bundles of other items, count with their sums where
 //     they can: see summed.sql.
 //   - Read reads rows of raw usage only if they are asked for: for one hour, and a bounded number in each call.
-//     Report.Events streams all items and rows, from a later snapshot.
+//     Report.Events streams all items and rows, from a later snapshot. Report.CustomerLines makes the customer's file of them.
+//   - ReadOutline adds up no item, so its cost doesn't depend on their number. The console and weir explain show it while
+//     Read takes long. It is a type of its own, so that no part of it can be taken for a total.
 //
 // # Failures
 //
@@ -45,7 +47,7 @@
 // # Limits
 //
 //   - Each item costs time until it is packed, and also afterwards if it is a level, or if fewer than 50 of an hour share
-//     their dimensions and other keys. For several 100,000 of those in a period, raise http.console.query_timeout.
+//     their dimensions and other keys. A million of those take Read about 15 seconds, in one snapshot.
 //   - Totals include rows that were removed. If windows or items are removed, the page goes by what is left, and says
 //     so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2

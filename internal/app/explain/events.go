@@ -50,6 +50,11 @@ type Event struct {
 	Value        decimal.NullDecimal // as it was recorded
 	Used, Billed decimal.NullDecimal
 	Status       string // in words
+
+	counts bool            // the item is billed
+	late   decimal.Decimal // the item's quantity, if it was accepted too late for the invoice
+	rows   int64           // that are no longer kept, if that is known
+	step   Code            // of a difference in Billed
 }
 
 // Events calls do for every item and row of the report's bills, in the order of their usage, and then for the lines
@@ -198,8 +203,10 @@ func (x *export) item(d *source, e *entry) error {
 	switch {
 	case e.fate != "":
 	case b.tooLate(e.attempted):
+		event.late = quantity
 		x.late = x.late.Add(quantity)
 	default:
+		event.counts = true
 		event.Billed.Decimal = quantity
 		x.billed = x.billed.Add(quantity)
 	}
@@ -249,8 +256,9 @@ func (x *export) closeUsed() (lines []Event) {
 		line := Event{Type: EventsGone, At: d.Day, Used: decimal.NewNullDecimal(lacks)}
 		switch {
 		case found.rows < all.rows:
+			line.rows = all.rows - found.rows
 			line.Status = fmt.Sprintf("weir has counted %s on this day, and no longer keeps %s. This is their sum.",
-				units.Plural(all.rows, "row"), units.Plural(all.rows-found.rows, "row"))
+				units.Plural(all.rows, "row"), units.Plural(line.rows, "row"))
 		case lacks.IsZero():
 			continue
 		case all.rows == 0 && b.sources[0].lostWindows(d.Day):
@@ -298,16 +306,18 @@ func resultOf(aggregate string) string {
 
 // closeBilled returns the lines that lead from the items to the invoice, and adds them to x.billed.
 func (x *export) closeBilled() (lines []Event) {
-	add := func(as EventType, quantity decimal.Decimal, status string) {
+	add := func(line Event, quantity decimal.Decimal) {
 		if !quantity.IsZero() {
-			lines = append(lines, Event{Type: as, Billed: decimal.NewNullDecimal(quantity), Status: status})
+			line.Billed = decimal.NewNullDecimal(quantity)
+			lines = append(lines, line)
 			x.billed = x.billed.Add(quantity)
 		}
 	}
 	if x.aggregate == "last" {
-		add(EventsResult, x.bill.Sent, "The latest level that "+x.bill.Provider+" has accepted.")
+		add(Event{Type: EventsResult, Status: "The latest level that " + x.bill.Provider + " has accepted."}, x.bill.Sent)
 	} else {
-		add(EventsGone, x.book.tally().removed, "weir no longer keeps these items. Their sum comes from the hourly totals.")
+		const status = "weir no longer keeps these items. Their sum comes from the hourly totals."
+		add(Event{Type: EventsGone, Status: status}, x.book.tally().removed)
 	}
 	invoice := x.bill.Invoice
 	if invoice == nil {
@@ -322,7 +332,7 @@ func (x *export) closeBilled() (lines []Event) {
 	}
 	steps.add(Unexplained, invoice.Quantity.Sub(steps.after(x.billed)))
 	for _, s := range steps.worded(x.bill.Provider) {
-		add(EventsDifference, s.Quantity, s.Name+": "+s.Why+".")
+		add(Event{Type: EventsDifference, Status: s.Name + ": " + s.Why + ".", step: s.Code}, s.Quantity)
 	}
 	return lines
 }
