@@ -145,11 +145,14 @@ func TestEventsOfAnInvoiceAsCSV(t *testing.T) {
 	s.billed()
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, mode, payload)
 		SELECT 'acme', '=1+1', mode, payload FROM weir.outbox WHERE subject_ref = 'import'`)
-	s.get("/customer?q=in_1PqX").has("Export all events").find(`href="([^"]*/events.csv\?q=in_1PqX)"`)
+	page := s.get("/customer?q=in_1PqX").has("Export for the customer")
+	page.find(`href="([^"]*/events.csv\?q=in_1PqX)"`)
+	page.find(`href="([^"]*/events.csv\?all_columns=true&amp;q=in_1PqX)"`)
+	s.get("/events.csv?q=in_1PqX&all_columns=perhaps").is(http.StatusBadRequest)
 	s.as().get("/events.csv?q=in_1PqX").is(http.StatusForbidden)
 	s.get("/events.csv?q=nobody").is(http.StatusNotFound)
 
-	file := s.reader().get("/events.csv?q=in_1PqX&meter=tokens").is(http.StatusOK).HTML
+	file := s.reader().get("/events.csv?q=in_1PqX&meter=tokens&all_columns=true").is(http.StatusOK).HTML
 	if strings.Contains(file, "large") || !strings.Contains(file, ",event,'=1+1,90,90,0,") {
 		t.Errorf("want no hidden value, and the reference as text: %s", file)
 	}
@@ -165,6 +168,17 @@ func TestEventsOfAnInvoiceAsCSV(t *testing.T) {
 	s.must(nil, s.db.Pool().QueryRow(t.Context(), invoicedSQL).Scan(&invoiced))
 	if last := lines[len(lines)-1]; !billed.Equal(invoiced) || last[1] != "end" || strings.Contains(file, ",difference,") {
 		t.Errorf("the events have %v, and the invoice %v. They end with %q", billed, invoiced, lines[len(lines)-3:])
+	}
+
+	file = s.reader().get("/events.csv?q=in_1PqX&meter=tokens").is(http.StatusOK).HTML
+	lines, err = csv.NewReader(strings.NewReader(file)).ReadAll()
+	s.must(nil, err)
+	var listed decimal.Decimal
+	for _, line := range lines[1:] {
+		listed = listed.Add(decimal.RequireFromString(line[4]))
+	}
+	if !listed.Equal(invoiced) || strings.Contains(file, "large") || strings.Contains(file, "=1+1") {
+		t.Errorf("the customer's file has %v, and the invoice %v. Want no hidden value and no unbilled item: %s", listed, invoiced, file)
 	}
 }
 

@@ -37,7 +37,8 @@
 //     session. It logs each refusal, sign-in and action.
 //   - All who watch a page share one read every 2 seconds.
 //   - A page makes about 10 queries, each for at most http.console.query_timeout; its footer says what they took. A
-//     customer's page makes about 20 to 40 in each database.
+//     customer's page makes about 20 to 40 in each database. If those time out, a job reads the page without that limit,
+//     for two customers at a time, and the page shows what is known meanwhile.
 //   - While no relay runs, the console makes the relays' quick checks itself: every 15 seconds, and for each customer's
 //     page. It adds up the queue's items, and names their tenants, whenever they have changed. No footer counts those
 //     queries.

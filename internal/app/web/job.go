@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 type Job struct {
 	Stop     context.CancelFunc
 	Progress atomic.Int64 // items so far
+	Began    time.Time
 	Done     chan struct{}
 
 	// Set before Done is closed.
@@ -73,7 +75,7 @@ func (c *Site) Start(name string, work func(context.Context, *Job) (any, error))
 		return nil, ErrBusy
 	}
 	ctx, stop := context.WithCancel(c.Life)
-	j := &Job{Stop: stop, Done: make(chan struct{})}
+	j := &Job{Stop: stop, Began: time.Now(), Done: make(chan struct{})}
 	if all.byName == nil {
 		all.byName = map[string]*Job{}
 	}
@@ -103,6 +105,18 @@ func (all *Jobs) Find(name string) *Job {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	return all.byName[name]
+}
+
+// CountRunning returns how many jobs run whose names begin with a prefix.
+func (all *Jobs) CountRunning(prefix string) (n int) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for name, j := range all.byName {
+		if strings.HasPrefix(name, prefix) && j.Running() {
+			n++
+		}
+	}
+	return n
 }
 
 // Wait returns when the jobs that have begun have ended.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -22,7 +23,7 @@ import (
 func explainCommand() *kit.Command {
 	var q explain.Query
 	var at, hour string
-	var days, hours, items, csv bool
+	var days, hours, items, csv, allColumns bool
 	c := &kit.Command{
 		Use:   "explain TENANT|CUSTOMER|INVOICE",
 		Short: "Explain what a customer is billed, and why",
@@ -30,8 +31,12 @@ func explainCommand() *kit.Command {
 accepted of it, and what the invoice says. Each difference between them is named. It covers all
 databases, and asks the provider nothing. Times are UTC.
 
-With --items --csv, it exports every event of the invoice or period, by the time of its usage.
-For each meter, the column "billed" adds up to the invoice's quantity.
+With --items --csv, it exports the events of the invoice or period as a file that can go to the
+customer: time, reference, meter, dimensions and quantity. For each meter, the quantities add up to
+the invoice's. --all-columns adds the events that aren't billed, weir's own sums, and their status.
+
+If the customer has so many items that reading them takes more than a second, it first prints what
+is known without them, to standard error.
 
 The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a database couldn't be read.`,
 		Example: `  weir explain in_1QxK
@@ -51,6 +56,9 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			if events && !csv {
 				return action.Inputf("--items needs --csv to export all events, or --hour to list those of one hour")
 			}
+			if allColumns && !events {
+				return action.Inputf("--all-columns is for the export of events: add --items and --csv, without --hour")
+			}
 			if q.Name = a.Args[0]; csv && a.JSON {
 				return action.Inputf("choose either --csv or --json")
 			}
@@ -64,11 +72,7 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 				}
 			}
 			q.Summarize = !items && q.Skip == 0 && !csv && !a.JSON
-			patience := 30 * time.Second
-			if q.AllItems {
-				patience = time.Hour
-			}
-			r, err := admin.Explain(ctx, all, patience, q)
+			r, err := explainAfterOutline(ctx, a.Stderr, all, q)
 			if err != nil {
 				return err
 			}
@@ -77,7 +81,7 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			}
 			switch {
 			case events:
-				if err := admin.ExportEvents(ctx, a.Stdout, r); err != nil {
+				if err := exportOfEvents(allColumns)(ctx, a.Stdout, r); err != nil {
 					return err
 				}
 			case csv:
@@ -98,13 +102,22 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 	c.BoolVar(&days, "days", false, "list the days")
 	c.BoolVar(&hours, "hours", false, "list the days and their hours")
 	c.StringVar(&hour, "hour", "", "show the items of this `hour`, such as 2026-03-15T14")
-	c.BoolVar(&items, "items", false, "with --csv, export all events; with --hour, list its items instead of their sums")
+	c.BoolVar(&items, "items", false, "with --csv, export the events; with --hour, list its items instead of their sums")
+	c.BoolVar(&allColumns, "all-columns", false, "with --items --csv, export all events and sums with weir's own columns")
 	c.IntVar(&q.Skip, "skip", 0, "leave out this `number` of the hour's items")
 	c.BoolVar(&q.Rows, "rows", false, "also list the hour's rows of raw usage")
 	c.StringVar(&q.Next, "next", "", "continue the rows at this `place`, which the previous page has printed")
 	c.BoolVar(&q.AllItems, "all-items", false, "read every item of a busy customer instead of hourly totals; may take minutes")
 	c.BoolVar(&csv, "csv", false, "print CSV instead of text")
 	return c
+}
+
+// exportOfEvents returns the function that writes the events of a report.
+func exportOfEvents(allColumns bool) func(context.Context, io.Writer, *explain.Report) error {
+	if allColumns {
+		return admin.ExportEvents
+	}
+	return admin.ExportForCustomer
 }
 
 func printBills(w kit.Text, r *explain.Report, days, hours bool) {

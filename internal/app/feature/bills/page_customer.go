@@ -25,7 +25,8 @@ import (
 
 // customerPage answers why a customer is billed what it is billed.
 type customerPage struct {
-	*explain.Report // nil without a name, or if nobody has it
+	*explain.Report // nil without a name, if nobody has it, or while it is Awaited
+	Awaited         *awaitedReport
 	Name            string
 	Query           url.Values
 	Day             time.Time // whose hours are shown; zero for none
@@ -40,21 +41,21 @@ type customerPage struct {
 
 var customerParameters = []string{"q", "at", "meter", "lane", "day", "hour", "skip", "rows", "next", "after"}
 
-// explain reads the report that an address asks for.
-func (c *site) explain(r *http.Request) (_ *explain.Report, err error) {
+// queryOf returns what an address asks for.
+func (c *site) queryOf(r *http.Request) (q explain.Query, err error) {
 	given := r.URL.Query()
-	q := explain.Query{Name: given.Get("q"), Meter: given.Get("meter"), Lane: given.Get("lane"), Next: given.Get("next")}
+	q = explain.Query{Name: given.Get("q"), Meter: given.Get("meter"), Lane: given.Get("lane"), Next: given.Get("next")}
 	var day time.Time
 	for name, into := range map[string]*time.Time{"at": &q.At, "day": &day, "hour": &q.Hour} {
 		if *into, err = explain.ParseTime(given.Get(name)); err != nil {
-			return nil, action.Inputf("%s: %v", name, err)
+			return q, action.Inputf("%s: %v", name, err)
 		}
 	}
 	if q.Skip, err = strconv.Atoi(cmp.Or(given.Get("skip"), "0")); err != nil {
-		return nil, web.WrongValue("skip", given.Get("skip"), "write a number")
+		return q, web.WrongValue("skip", given.Get("skip"), "write a number")
 	}
 	if q.Rows, err = strconv.ParseBool(cmp.Or(given.Get("rows"), "false")); err != nil {
-		return nil, web.WrongValue("rows", given.Get("rows"), "write true or false")
+		return q, web.WrongValue("rows", given.Get("rows"), "write true or false")
 	}
 	q.Summarize = !given.Has("skip") && path.Ext(r.URL.Path) == "" // a file has the items
 	if q.Hour.IsZero() {
@@ -63,11 +64,7 @@ func (c *site) explain(r *http.Request) (_ *explain.Report, err error) {
 	if c.Masks(r) {
 		q.Hide = c.Settings.Redact
 	}
-	one := c.Site
-	if c.Read == nil {
-		one = c.Databases[0]
-	}
-	return admin.Explain(r.Context(), one.Read.All, c.Patience()/2, q)
+	return q, nil
 }
 
 func (c *site) customer(r *http.Request) (*web.View, error) {
@@ -77,15 +74,29 @@ func (c *site) customer(r *http.Request) (*web.View, error) {
 		p.list(r.Context())
 		return v, nil
 	}
-	var err error
-	if p.Report, err = c.explain(r); errors.Is(err, explain.ErrNotFound) {
-		v.Status = http.StatusNotFound
-		return v, nil
-	}
+	q, err := c.queryOf(r)
 	if err != nil {
 		return v.Refuse(err)
 	}
-	p.Day, _ = explain.ParseTime(cmp.Or(p.Query.Get("hour"), p.Query.Get("day"))) // explain has refused what is no time
+	read, err := c.readReport(r, q)
+	awaited := err == nil && read.report == nil
+	switch {
+	case web.IsLive(r): // the open page keeps its outline, until it can load itself with the answer
+		if !awaited {
+			v.Redirect = c.Link(r.URL.Path, p.Query)
+		}
+		return v, nil
+	case awaited:
+		p.Awaited = c.outline(r.Context(), q, read.job)
+		return &web.View{Data: p, Title: p.Name, Live: "main", Partly: true, Busy: true}, nil
+	case errors.Is(err, explain.ErrNotFound):
+		v.Status = http.StatusNotFound
+		return v, nil
+	case err != nil:
+		return v.Refuse(err)
+	}
+	p.Report = read.report
+	p.Day, _ = explain.ParseTime(cmp.Or(p.Query.Get("hour"), p.Query.Get("day"))) // queryOf has refused what is no time
 	p.Day, v.Title = p.Day.Truncate(24*time.Hour), p.Name
 	return v, nil
 }
@@ -110,12 +121,31 @@ func (p *customerPage) Databases() []string {
 	return p.console.Config.Labels()
 }
 
-func (c *site) customerFile(r *http.Request) (*web.View, error) {
-	report, err := c.explain(r)
-	if errors.Is(err, explain.ErrNotFound) {
-		return nil, web.NotFound("%v.", err)
+// reportFile returns a download that is made of the whole report, however long that takes to read.
+func (c *site) reportFile(r *http.Request, write func(context.Context, io.Writer, *explain.Report) error) (*web.View, error) {
+	q, err := c.queryOf(r)
+	if err != nil {
+		return nil, err
 	}
-	return &web.View{Write: func(_ context.Context, w io.Writer) error {
+	read, err := c.readReport(r, q)
+	return &web.View{Write: func(ctx context.Context, w io.Writer) error {
+		report, err := read.await(ctx)
+		if err != nil {
+			return asNotFound(err)
+		}
+		return write(ctx, w, report)
+	}}, asNotFound(err)
+}
+
+func asNotFound(err error) error {
+	if errors.Is(err, explain.ErrNotFound) {
+		return web.NotFound("%v.", err)
+	}
+	return err
+}
+
+func (c *site) customerFile(r *http.Request) (*web.View, error) {
+	return c.reportFile(r, func(_ context.Context, w io.Writer, report *explain.Report) error {
 		if path.Ext(r.URL.Path) == ".csv" {
 			return admin.ExportReport(w, report)
 		}
@@ -124,24 +154,25 @@ func (c *site) customerFile(r *http.Request) (*web.View, error) {
 			_, err = w.Write(text)
 		}
 		return err
-	}}, err
+	})
 }
 
-// eventsFile exports all events of the bills. Exports take turns, since each keeps one of the console's few connections.
+// eventsFile exports the events of the bills. Exports take turns, since each keeps one of the console's few connections.
 func (c *site) eventsFile(r *http.Request) (*web.View, error) {
-	report, err := c.explain(r)
-	if errors.Is(err, explain.ErrNotFound) {
-		return nil, web.NotFound("%v.", err)
+	given := r.URL.Query().Get("all_columns")
+	allColumns, err := strconv.ParseBool(cmp.Or(given, "false"))
+	if err != nil {
+		return nil, web.WrongValue("all_columns", given, "write true or false")
 	}
-	return &web.View{Write: func(ctx context.Context, w io.Writer) error {
+	return c.reportFile(r, func(ctx context.Context, w io.Writer, report *explain.Report) error {
 		select {
 		case c.exporting <- struct{}{}:
 			defer func() { <-c.exporting }()
 		case <-ctx.Done():
 			return web.ErrBusy
 		}
-		return admin.ExportEvents(ctx, w, report)
-	}}, err
+		return exportOfEvents(allColumns)(ctx, w, report)
+	})
 }
 
 // search leads to the page of a customer, a tenant or an invoice, or else to the items. A number may be both.
@@ -207,6 +238,8 @@ func (p *customerPage) Headline() string {
 		return who + " was invoiced exactly what was used."
 	case p.Kind == "invoice":
 		return who + " has what weir has recorded, but weir hasn't confirmed it."
+	case slices.ContainsFunc(p.Bills, func(b *explain.Bill) bool { return b.NoInvoice != "" && !b.Free() }):
+		return who + " has usage that no invoice bills."
 	case slices.ContainsFunc(p.Bills, func(b *explain.Bill) bool { return b.Open }):
 		return "This is what " + who + " has used so far."
 	}
@@ -226,9 +259,11 @@ func (p *customerPage) AnybodysUnbilled() unbilled.Usage {
 // Narrowed reports whether the page shows only a part of a period.
 func (p *customerPage) Narrowed() bool { return p.Query.Has("meter") || !p.Day.IsZero() }
 
-// EventsLink returns the address of all events of the page's periods.
-func (p *customerPage) EventsLink() string {
-	return p.console.Link("/events.csv", "q", p.Name, "at", p.At, "meter", p.Query.Get("meter"), "lane", p.Query.Get("lane"))
+// EventsQuery returns the query for the events of the page's periods.
+func (p *customerPage) EventsQuery() url.Values {
+	pairs := []any{"q", p.Name, "at", p.At, "meter", p.Query.Get("meter"), "lane", p.Query.Get("lane")}
+	query, _ := url.ParseQuery(web.QueryOf(pairs)) // it is just encoded
+	return query
 }
 
 // Of returns the query for a bill alone.
