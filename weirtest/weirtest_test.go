@@ -38,9 +38,13 @@ func exec(t *testing.T, url, sql string) {
 type failing struct {
 	testing.TB
 	failures int
+	said     string
 }
 
-func (f *failing) Errorf(string, ...any) { f.failures++ }
+func (f *failing) Errorf(format string, args ...any) {
+	f.failures++
+	f.said += fmt.Sprintf(format, args...) + "\n"
+}
 
 func TestEachTestStartsEmpty(t *testing.T) {
 	t.Parallel()

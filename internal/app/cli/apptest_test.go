@@ -119,3 +119,32 @@ func TestResetAfterACleaner(t *testing.T) {
 		c.run("test", "billed", "--json").wants(exitOK, `"1734"`)
 	}
 }
+
+// Tests in other languages take production's settings too, on a machine that has none of its files.
+func TestBilledShowsDimensionsAndMessages(t *testing.T) {
+	t.Parallel()
+	c, db := onDatabase(t)
+	configure(t, c, `
+home: production
+database: {replication_url: "postgres://weir_stream@127.0.0.1:9/app?sslmode=verify-full&sslrootcert=/nowhere/ca.pem"}
+lanes:
+  stripe: {stripe: {key_file: /nowhere/stripe-key, url: "http://127.0.0.1:9"}}
+  orders: {type: "null"}
+usage: {meters: {tokens: {dimensions: [model]}}}`)
+	c.run("test", "reset").wants(exitOK)
+	db.Exec(t, `
+INSERT INTO weir.usage (tenant_key, meter, value, dimensions)
+VALUES ('cus_1', 'tokens', 1700, '{"model": "large"}'), ('cus_1', 'tokens', 34, '{}');
+SELECT weir.enqueue('acme', 'order:17', 'test', payload => '{"total": 5}', exporter => 'orders')`)
+	c.run("test", "billed").wants(exitOK, "1734", "model=large", "order:17")
+	var bill rehearsal.Bill
+	c.run("test", "billed", "--json").wants(exitOK).json(&bill)
+	if len(bill.Lines) != 1 || fmt.Sprint(bill.Lines[0].Quantity, bill.Lines[0].Shares) != "1734 [{model=large 1700} { 34}]" {
+		t.Errorf("billed: %+v", bill.Lines)
+	}
+	if len(bill.Messages) != 1 || bill.Messages[0].Lane != "orders" || bill.Messages[0].SubjectRef != "order:17" {
+		t.Errorf("messages: %+v", bill.Messages)
+	}
+	db.Exec(t, `SELECT weir.enqueue('acme', 'order:18', 'test', payload => '{}', exporter => 'ordres')`)
+	c.run("test", "billed").wants(exitFindings, "order:18", "did you mean orders?")
+}

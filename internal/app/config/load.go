@@ -35,6 +35,9 @@ func Load(s Sources) (*Config, error) {
 	o.name = c.file
 	o.checkTypes()
 	o.all(text)
+	if s.TestDatabase != "" {
+		c.useTestDatabase(s.TestDatabase)
+	}
 	c.dropUnsafe(s.Unused)
 	c.resolve()
 	if len(o.errs) == 0 {
@@ -62,6 +65,9 @@ type Sources struct {
 	Secrets *redact.Secrets
 	// Unused are the connections that the caller never opens.
 	Unused Unused
+	// TestDatabase makes production's settings fit for an application's tests. It takes the place of all their databases,
+	// and the lanes get no secrets. Optional.
+	TestDatabase DSN
 	// TakeOldNames makes old names of settings no error, for a caller that lists Config.OldNames as steps of an upgrade.
 	// Their values have no effect, so it must do nothing else if there are any.
 	TakeOldNames bool

@@ -1,16 +1,16 @@
 package config
 
 // Unused names the connections that a command never opens. Their files, such as a passfile, often belong to the relays'
-// user. If such a file isn't safe, Load leaves that connection's URL out instead of failing, so nothing can rely on the file.
+// user. If such a file isn't safe or can't be read, Load leaves that connection's URL out instead of failing.
 type Unused struct {
 	Stream  bool // replication_url
 	Console bool // the console's own URL
 }
 
-// dropUnsafe unsets each unused URL that names a file which weir must not trust.
+// dropUnsafe unsets each unused URL that names a file which weir must not trust, or can't read.
 func (c *Config) dropUnsafe(unused Unused) {
 	drop := func(isUnused bool, dsn *DSN) {
-		if isUnused && *dsn != "" && c.checkFiles(*dsn) != nil {
+		if isUnused && *dsn != "" && (c.checkFiles(*dsn) != nil || dsn.UnreadableFile() != "") {
 			*dsn = ""
 		}
 	}

@@ -4,43 +4,47 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
+	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
-// Bill is what all usage of a test database comes to, whatever its billing period.
+// Bill is what all usage of a test database comes to, whatever its billing period, and what else is enqueued there.
 type Bill struct {
-	Lines    []Line   `json:"billed"`
-	Unbilled []string `json:"unbilled"` // usage that would wait for a person, and why
+	Lines    []Line    `json:"billed"`
+	Messages []Message `json:"messages"`
+	Unbilled []string  `json:"unbilled"` // what would never be sent or billed as it is, and why
+
+	// Unrecorded are those of Unbilled that are about rows which were written while weir's triggers were off.
+	Unrecorded []string `json:"-"`
 }
 
-// Line is what a provider would bill a customer on one of its meters.
-type Line struct {
-	Customer string          `json:"customer"`
-	Meter    string          `json:"meter"` // the event name
-	Quantity decimal.Decimal `json:"quantity"`
-	Lane     string          `json:"lane"`
-}
-
-// Billed enqueues all usage now, and adds up the items of the lanes that bill.
-func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
+// Billed enqueues all usage now, adds up the items of the lanes that bill, and lists those of the others.
+// otherLanes are sent by a program with other settings.
+func Billed(ctx context.Context, db *admin.Database, otherLanes ...string) (*Bill, error) {
 	if err := refuseLive(ctx, db, db.Settings); err != nil {
 		return nil, err
 	}
 	if err := daemon.Enqueue(ctx, db.Pool, db.Settings, db.Logger); err != nil {
 		return nil, err
 	}
-	b := &Bill{Lines: []Line{}, Unbilled: []string{}}
+	b := &Bill{Lines: []Line{}, Messages: []Message{}, Unbilled: []string{}}
+	if err := b.addItems(ctx, db, otherLanes); err != nil {
+		return nil, err
+	}
 	for _, lane := range db.BillingLanes("") {
 		if err := b.addLane(ctx, db, lane); err != nil {
 			return nil, err
@@ -49,14 +53,23 @@ func Billed(ctx context.Context, db *admin.Database) (*Bill, error) {
 	slices.SortStableFunc(b.Lines, func(a, b Line) int {
 		return cmp.Or(cmp.Compare(a.Customer, b.Customer), cmp.Compare(a.Meter, b.Meter))
 	})
+	b.checkMeters(db.Settings)
+	if err := b.checkOutboxTables(ctx, db); err != nil {
+		return nil, err
+	}
 	problems, err := db.Settings.Usage.Followed().Problems(ctx, db)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range problems {
-		if !p.Is(follow.Unrecorded) || len(b.Lines) == 0 { // Rails disables all triggers while it loads fixtures
-			b.lacks("%s %s", p.Text, p.Fix)
+		why := p.Text + " " + p.Fix
+		if p.Is(follow.Unrecorded) {
+			if len(b.Lines) > 0 { // Rails disables all triggers while it loads fixtures
+				continue
+			}
+			b.Unrecorded = append(b.Unrecorded, why)
 		}
+		b.lacks("%s", why)
 	}
 	progress, err := report.ReadProgress(ctx, db)
 	for _, s := range progress.Sources {
@@ -81,7 +94,8 @@ func (b *Bill) lacks(format string, args ...any) {
 // aheadSQL returns what the sums have yet to send. After a flush, those are the windows that haven't begun, as in a test
 // that moves the application's clock.
 const aheadSQL = `
-SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.total - w.emitted - coalesce(w.written_off, 0)
+SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.total - w.emitted - coalesce(w.written_off, 0),
+       w.dimensions::jsonb
   FROM weir.windows w, weir.address(w) a
  WHERE w.aggregate IN ('sum', 'count') AND w.next_at IS NOT NULL AND w.held IS NULL
    AND a.address ->> 'lane' = $1
@@ -93,17 +107,17 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 	if err != nil {
 		return err
 	}
-	totals := map[Line]ledger.Total{}
-	add := func(u ledger.Usage, event ledger.Event) {
-		line := Line{Customer: u.Customer, Meter: u.Meter, Lane: lane}
-		total := totals[line]
-		total.Add(event)
-		totals[line] = total
+	events := map[[2]string][]event{} // by customer and meter
+	add := func(u ledger.Usage, e event) {
+		account := [2]string{u.Customer, u.Meter}
+		events[account] = append(events[account], e)
 	}
 	part := ledger.Part{DB: db.Pool, Lane: lane, Records: records}
 	var unsent decimal.Decimal
-	err = part.EachWindow(ctx, ledger.Windows{SQL: aheadSQL, Columns: []any{&unsent}}, func(_ string, u ledger.Usage) {
-		add(u, ledger.Event{Value: unsent, At: u.At})
+	var dimensions map[string]string
+	err = part.EachWindow(ctx, ledger.Windows{SQL: aheadSQL, Columns: []any{&unsent, &dimensions}}, func(_ string, u ledger.Usage) {
+		add(u, event{Value: unsent, At: u.At, dimensions: dimensions})
+		dimensions = nil // the next row gets a map of its own
 	})
 	if err != nil {
 		return err
@@ -112,21 +126,51 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 	_, err = ledger.Ledger{part}.Read(ctx, all, func(e *ledger.Entry) {
 		switch {
 		case e.Lacking != "", e.Abandoned, e.Cancel != nil:
-		case e.Kind == ledger.Unreadable, e.State == machine.Quarantined, e.State == machine.Rejected:
-			b.lacks("item %d of tenant %q can't be sent: see weir show %[1]d", e.ID, e.TenantKey)
+		case e.State == machine.Quarantined, e.State == machine.Rejected: // addItems has named it
+		case e.Kind == ledger.Unreadable:
+			b.lacks("%s can't be sent: %s", itemName(e.ID, e.SubjectRef, e.TenantKey), whyUnreadable(&e.Item))
 		default:
-			add(e.Usage, ledger.Event{Value: e.Value, At: e.At, Rank: e.Rank()})
+			add(e.Usage, event{Value: e.Value, At: e.At, Rank: e.Rank(), dimensions: dimensionsOf(e.Payload)})
 		}
 	})
-	for line, total := range totals {
-		formula := ledger.Sum
+	for account, events := range events {
+		line := Line{Customer: account[0], Meter: account[1], Lane: lane, formula: ledger.Sum, events: events}
 		for name, m := range c.Usage.Meters {
 			if m.Lane == lane && m.Aggregate == "last" && c.Event(name) == line.Meter {
-				formula = ledger.Last
+				line.formula = ledger.Last
 			}
 		}
-		line.Quantity = total.Numbers(formula)[0]
+		line.addUp()
 		b.Lines = append(b.Lines, line)
 	}
 	return err
+}
+
+// EventNames returns the provider's names of the configured meters and features, sorted.
+func EventNames(c *config.Config) []string {
+	var names []string
+	for meter := range c.Usage.Meters {
+		names = append(names, c.Event(meter))
+	}
+	for lane := range c.Lanes {
+		names = slices.AppendSeq(names, maps.Values(c.Features(lane)))
+	}
+	return ledger.Names(names)
+}
+
+// checkMeters names the lines whose meter is a misspelling of a configured one. Any other name may be right, since an
+// outbox row needs no setting for its meter.
+func (b *Bill) checkMeters(c *config.Config) {
+	known := EventNames(c)
+	for _, lane := range c.Lanes {
+		if s, ok := lane.Settings.(*stripe.Settings); ok {
+			known = ledger.Names(known, slices.Collect(maps.Keys(s.Meters)))
+		}
+	}
+	for _, l := range b.Lines {
+		if meant := setting.Nearest(l.Meter, known); meant != "" && !slices.Contains(known, l.Meter) {
+			b.lacks("%s of customer %q is for the meter %q, which the settings lack: did you mean %s? "+
+				"If the provider has both, add this one to the settings", l.Quantity, l.Customer, l.Meter, meant)
+		}
+	}
 }

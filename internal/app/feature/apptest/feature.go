@@ -2,6 +2,7 @@
 package apptest
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -19,7 +20,10 @@ func Feature() kit.Feature {
 	}}}
 }
 
-const onlyTests = "\n\nThe command refuses to run with a live key, or where any meter, item or relay is live."
+const onlyTests = `
+
+The command takes production's weir.yaml with --database-url, and needs no key file. It refuses
+to run with a live key, or where any meter, item or relay is live.`
 
 func resetCommand() *kit.Command {
 	return &kit.Command{
@@ -67,8 +71,9 @@ func billedCommand() *kit.Command {
 		Use:   "billed",
 		Short: "Count all usage now, and print what customers would be billed",
 		Long: `Count and enqueue all usage of a test database now, and print each customer's quantities, over all
-billing periods. It needs no relay, key or sandbox, and sends nothing. So it takes every
-customer for subscribed. The exit code is 3 if any usage couldn't be billed.` + onlyTests,
+billing periods and by dimension. Then list the messages for the other lanes. It needs no relay
+or sandbox, and sends nothing. So it takes every customer for subscribed. The exit code is 3 if
+anything would never be sent or billed, such as a message for a misspelt lane.` + onlyTests,
 		Run: func(ctx context.Context, a *kit.App) error {
 			bill, err := rehearsal.Billed(ctx, a.DB)
 			if err != nil {
@@ -76,19 +81,33 @@ customer for subscribed. The exit code is 3 if any usage couldn't be billed.` + 
 			}
 			if customer != "" {
 				bill.Lines = slices.DeleteFunc(bill.Lines, func(l rehearsal.Line) bool { return l.Customer != customer })
+				bill.Messages = []rehearsal.Message{}
 			}
 			w := a.Result(bill)
-			t := w.Table("CUSTOMER", "METER", "QUANTITY", "LANE")
+			t := w.Table("CUSTOMER", "METER", "QUANTITY", "LANE", "DIMENSIONS")
 			for _, l := range bill.Lines {
-				t.Row(l.Customer, l.Meter, l.Quantity, l.Lane)
+				if len(l.Shares) > 1 {
+					t.Row(l.Customer, l.Meter, l.Quantity, l.Lane, "(total)")
+				}
+				for _, s := range l.Shares {
+					t.Row(l.Customer, l.Meter, s.Quantity, l.Lane, cmp.Or(s.Dimensions.String(), "(none)"))
+				}
 			}
 			t.PrintOr("Nothing would be billed.")
+			if len(bill.Messages) > 0 {
+				w.Say("")
+				t = w.Table("LANE", "TENANT", "KIND", "SUBJECT", "ORDER KEY")
+				for _, m := range bill.Messages {
+					t.Row(m.Lane, m.TenantKey, m.SubjectKind, m.SubjectRef, m.OrderKey)
+				}
+				t.Print()
+			}
 			for _, why := range bill.Unbilled {
-				w.Say("Not billed: %s", why)
+				w.Say("Not sent or billed: %s", why)
 			}
 			return kit.Findings(len(bill.Unbilled))
 		},
 	}
-	c.StringVar(&customer, "customer", "", "print only the customer with this `id` at the provider")
+	c.StringVar(&customer, "customer", "", "print only the customer with this `id` at the provider, and no messages")
 	return c
 }
