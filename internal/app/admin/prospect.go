@@ -55,6 +55,9 @@ func (d *draft) inTime(ctx context.Context) error {
 	}
 	var answer string
 	d.Late, answer = prospect.Judge(all, d.sends.now)
+	if d.Late != prospect.AllLate { // no change of a subscription reopens an invoice
+		answer += " " + prospect.AsOf(all, d.sends.now)
+	}
 	d.Checks = append(d.Checks, Answer{Question: question, Answer: answer, Warn: d.Late != ""})
 	return nil
 }
@@ -121,8 +124,8 @@ func (p *Preview) Condition() string {
 	return ""
 }
 
-// offInvoice returns the advice for an accepted item whose usage is known to get on no invoice, or to wait for a
-// decision. Otherwise it returns nil.
+// offInvoice returns the advice for an accepted item whose usage gets on no invoice, may have lost its invoice, or waits
+// for a decision. Otherwise it returns nil.
 func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string, error) {
 	used, bills := db.usedBy(r, UsageOf(r))
 	if !bills {
@@ -136,11 +139,15 @@ func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string
 	decide := command("shows the amount and the choices", "invoices late --customer %s", sanitize.Argument(p.Customer))
 	_, why := prospect.Judge(all, r.Now)
 	why = sanitize.Line(strings.TrimPrefix(why, "No. "))
+	asOf := prospect.AsOf(all, r.Now)
 	switch {
 	case p.Unbilled() && p.Undecided:
-		return []string{OffInvoice + ", and its usage waits for a decision. " + why, decide}, nil
+		return []string{OffInvoice + ", and its usage waits for a decision. " + why, sanitize.Line(p.Step()), decide}, nil
 	case p.Unbilled():
-		return []string{OffInvoice + ". " + why}, nil
+		return []string{OffInvoice + ". " + why + " " + asOf, sanitize.Line(p.Step())}, nil
+	case p.AwaitsLastInvoice():
+		check := command("looks for that invoice now", "invoices --customer %s", sanitize.Argument(p.Customer))
+		return []string{MaybeOffInvoice + ". " + sanitize.Line(p.WhyUninvoiced()), check}, nil
 	case p.Undecided:
 		return []string{"The provider has accepted it, but the invoice differs from the usage of its period, which waits for a decision.", decide}, nil
 	}
@@ -149,3 +156,6 @@ func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string
 
 // OffInvoice begins the advice for an accepted item whose usage gets on no invoice.
 const OffInvoice = "The provider has accepted it, but no invoice bills it"
+
+// MaybeOffInvoice begins the advice for one whose subscription has ended, perhaps without an invoice.
+const MaybeOffInvoice = "The provider has accepted it, but it may get on no invoice"

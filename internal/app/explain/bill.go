@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 )
@@ -55,6 +56,9 @@ func (b *book) bill() *Bill {
 			!slices.ContainsFunc(b.line.Causes, isNoted)
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
+	if (bill.NoInvoice != "" || bill.Unseen) && !bill.Free() {
+		bill.Notes = slices.Insert(bill.Notes, 0, b.step())
+	}
 	return bill
 }
 
@@ -74,6 +78,15 @@ func (b *book) noteProspect(bill *Bill) {
 	case p.Unseen() && bill.CalendarMonth && bill.Open:
 		bill.Unseen = true
 	}
+}
+
+// step says what to do about usage that no invoice awaits.
+func (b *book) step() string {
+	text := "What to do: " + b.prospect.Step()
+	if slices.ContainsFunc(b.lines, func(l *line) bool { return l.Invoice == "" && l.Unsettled }) {
+		text += " To settle what is unbilled, run: weir invoices late --customer " + sanitize.Argument(b.customer)
+	}
+	return text
 }
 
 // days returns the days up to today or to the latest usage, with their hours.

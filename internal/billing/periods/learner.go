@@ -54,6 +54,8 @@ type State struct {
 	Failing time.Time `json:"failing,omitzero"`
 	// Meters lists the name of each meter with the provider's id.
 	Meters json.RawMessage `json:"meters,omitempty"`
+	// MeterIDs has the id of each of the account's meters, by its event name. It is empty if periods hold for all meters.
+	MeterIDs map[string]string `json:"meter_ids,omitempty"`
 	// Conflicts are the first 20.
 	Conflicts []Conflict `json:"conflicts,omitempty"`
 	// Overlaps are those that nobody had dismissed. Standings has the subscriptions that were asked about.
@@ -209,6 +211,9 @@ func (r *round) run(ctx context.Context) (err error) {
 	if err != nil {
 		r.meters = nil
 		return err
+	}
+	if r.Schedules == nil {
+		r.state.MeterIDs = r.meters
 	}
 	if r.left, err = r.Allowance.Left(ctx); err != nil {
 		return err

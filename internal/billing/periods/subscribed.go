@@ -36,14 +36,10 @@ SELECT weir.complete_payers($1) FROM size WHERE NOT large OR EXISTS (TABLE due)`
 
 // readAt returns when all subscriptions were last read, or nil if each customer's are read by themselves.
 func (r *round) readAt() *time.Time {
-	switch s := r.state; {
-	case r.Schedules != nil:
+	if r.Schedules != nil {
 		return nil
-	case s.Blind == "" && s.Followed.After(s.Listed):
-		return &s.Followed
-	default:
-		return &s.Listed
 	}
+	return new(r.state.ReadAt())
 }
 
 // noteSubscribed brings some tenants' rows of weir.payers in line with weir.periods, and returns those that it changes.

@@ -25,10 +25,11 @@ const (
 	AllUnsubscribed   Lateness = "unsubscribed"       // it is from after the end of its subscription
 	SomeUnsubscribed  Lateness = "some_unsubscribed"  // a part is
 	MaybeUnsubscribed Lateness = "maybe_unsubscribed" // a part is from after a period that ended early
+	MaybeUninvoiced   Lateness = "maybe_uninvoiced"   // a part is from a subscription that has ended, perhaps without an invoice
 
 	AllUnlined   Lateness = "unlined"       // it is in a Gap
 	SomeUnlined  Lateness = "some_unlined"  // a part is
-	MaybeUnlined Lateness = "maybe_unlined" // a part follows one that lasts, or its customer is Unseen
+	MaybeUnlined Lateness = "maybe_unlined" // a part follows one that lasts, or weir has seen no price for it
 )
 
 // outlooks has for each case how little it promises, and how a headline ends: with what speaks against a bill, or else
@@ -39,6 +40,7 @@ var outlooks = map[Lateness]struct {
 }{
 	MaybeLate:         {rank: 1, provided: "the invoice is still open"},
 	MaybeUnsubscribed: {rank: 1, provided: "the subscription goes on"},
+	MaybeUninvoiced:   {rank: 1, provided: "a last invoice follows"},
 	MaybeUnlined:      {rank: 1, provided: "the customer has got a subscription with a price"},
 	SomeLate:          {rank: 2, bills: "not bill all of it yet", because: "an invoice is closed"},
 	SomeUnsubscribed:  {rank: 2, bills: "not bill all of it", because: "a subscription has ended"},
@@ -85,6 +87,8 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	cut := slices.IndexFunc(all, func(p Prospect) bool { return !p.Cut.IsZero() })
 	gap := slices.IndexFunc(all, func(p Prospect) bool { return p.Gap != nil && p.Ended.IsZero() })
 	unseen := slices.IndexFunc(all, Prospect.Unseen)
+	ended := slices.IndexFunc(all, Prospect.AwaitsLastInvoice)
+	unpriced := slices.IndexFunc(all, func(p Prospect) bool { return !p.Priced })
 	switch left := first.Closes.Sub(now); {
 	case !slices.ContainsFunc(all, func(p Prospect) bool { return !p.Finalized }):
 		late := AllLate
@@ -96,6 +100,8 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 		return SomeLate, fmt.Sprintf("Not for all. An invoice closed at %s without its part. %s", at, remedy)
 	case gap >= 0:
 		return MaybeUnlined, fmt.Sprintf("Probably not: customer %s %s.", all[gap].Customer, all[gap].Gap.Why())
+	case ended >= 0:
+		return MaybeUninvoiced, "Unknown. " + all[ended].WhyUninvoiced()
 	case left <= 0 && first.Known:
 		return MaybeLate, fmt.Sprintf("Maybe not. An invoice was to close at %s, and may lack it. %s", at, remedy)
 	case left <= 0:
@@ -106,6 +112,9 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	case unseen >= 0:
 		return MaybeUnlined, fmt.Sprintf("Unknown: weir has seen no subscription of %s yet. With monthly periods, the first "+
 			"invoice closes at %s, in %s.", cmp.Or(all[unseen].Customer, "the customer"), at, units.Age(left))
+	case unpriced >= 0:
+		return MaybeUnlined, fmt.Sprintf("Unknown: weir hasn't seen whether %s has a price for this meter. The first invoice "+
+			"closes at %s, in %s.", cmp.Or(all[unpriced].Customer, "the customer"), at, units.Age(left))
 	case slices.ContainsFunc(all, func(p Prospect) bool { return !p.Known }):
 		return "", fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
 	default:

@@ -2,12 +2,13 @@
 //
 // The overview, the previews, an item's advice, the customer's page and weir explain ask it. It goes by what relays have
 // stored of invoices, subscriptions and billing periods, and asks the provider nothing. So it may lag by a round, and its
-// words say what weir knows: NO INVOICE IS PROMISED UNTIL WEIR HAS SEEN A SUBSCRIPTION.
+// words say what weir knows: NO INVOICE IS PROMISED UNTIL WEIR HAS SEEN A PRICE FOR THE METER.
 //
 // Read returns the facts about each usage, and Judge words those of several for a person who is about to send them.
 package prospect
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/billing/closing"
+	"github.com/weir-relay/weir/internal/billing/periods"
 	"github.com/weir-relay/weir/internal/billing/settle"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
@@ -27,8 +29,8 @@ SELECT g.cause, g.period_end, g.lasts, g.covers
                facts #>> '{Gap,cause}' NOT IN ('trial', 'pause')
                AND NOT EXISTS (SELECT FROM lines n
                                 WHERE n.invoice <> '' AND (n.period_start > l.period_start OR u.since < l.period_start))
-               AND NOT EXISTS (SELECT FROM weir.periods p
-                                WHERE (p.customer, p.exporter) = (l.customer, l.exporter) AND p.item <> ''
+               AND NOT EXISTS (SELECT FROM spans p
+                                WHERE (p.priced OR facts #>> '{Gap,cause}' IN ('unsubscribed', 'no_subscription'))
                                   AND (p.begins > l.period_start OR u.since < l.period_start)) AS lasts
           FROM lines l
          WHERE invoice = '' AND status <> 'equal' AND carried = 0 AND facts #>> '{Gap,cause}' = ANY ($3::text[])) g
@@ -36,18 +38,36 @@ SELECT g.cause, g.period_end, g.lasts, g.covers
  ORDER BY covers DESC, period_end DESC
  LIMIT 1`
 
-// linesSQL adds what the invoice lines of the customer's meter say against u.
+// linesSQL adds what the invoice lines of the customer's meter, and its subscriptions, say against u. $4 has each lane's
+// meter ids. A span is priced unless it is known to be of another meter, and goes on until it is known to have ended.
 const linesSQL = `
 WITH lines AS MATERIALIZED (
     SELECT *
       FROM weir.invoice_lines
      WHERE (exporter, customer, meter) = (u.lane COLLATE "C", u.customer COLLATE "C", u.meter COLLATE "C")
        AND mode = ANY ('{live,test}')
+), periods AS MATERIALIZED (
+    SELECT * FROM weir.periods p WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C")
+), spans AS MATERIALIZED (
+    SELECT begins, least(begins, added) <= u.since AS begun, u.since < ends OR seen_at < ends AS goes_on,
+           u.meter = '' OR NOT EXISTS (SELECT FROM jsonb_each_text($4::text::jsonb -> u.lane) m
+                                        WHERE m.value = p.meter AND m.key <> u.meter) AS priced
+      FROM periods p
+     WHERE item <> ''
+), invoiced AS (
+    SELECT facts FROM lines WHERE invoice <> '' AND period_start <= u.since AND u.since < period_end
 )
 SELECT (SELECT to_json(gap) FROM (` + gapSQL + `) gap) AS gap,
-       EXISTS (SELECT FROM lines WHERE invoice <> '')
-       OR EXISTS (SELECT FROM weir.periods p
-                   WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C") AND p.item <> '') AS subscribed,
+       EXISTS (SELECT FROM lines WHERE invoice <> '') OR EXISTS (TABLE spans) AS subscribed,
+       EXISTS (SELECT FROM lines WHERE invoice <> '') OR EXISTS (SELECT FROM spans WHERE priced) AS priced,
+       NOT EXISTS (TABLE invoiced) AND EXISTS (SELECT FROM spans WHERE begun AND goes_on)
+       AND NOT EXISTS (SELECT FROM spans WHERE priced AND goes_on) AS lacks_price,
+       NOT EXISTS (TABLE invoiced) AND EXISTS (TABLE spans)
+       AND NOT EXISTS (SELECT FROM spans WHERE priced AND begun) AS precedes_price,
+       EXISTS (SELECT FROM invoiced WHERE facts ? 'Why')
+       OR EXISTS (SELECT FROM lines WHERE invoice = '' AND u.since BETWEEN period_start AND period_end
+                                      AND status <> 'equal') AS placed,
+       (SELECT max(seen_at) FROM periods WHERE item = '') AS read_at,
        EXISTS (SELECT FROM lines
                 WHERE ` + ledger.NeedsPersonSQL + `
                   AND u.since >= period_start AND (u.since < period_end OR invoice = '' AND u.since = period_end)) AS undecided`
@@ -81,6 +101,12 @@ type Prospect struct {
 	Known bool `json:"known"`
 	// Subscribed reports that weir has seen a subscription of the customer, or an invoice for the meter, at any time.
 	Subscribed bool `json:"subscribed"`
+	// Priced reports that such a subscription has had a price for the meter. Only then may an invoice be promised.
+	Priced bool `json:"priced"`
+	// ReadAt is when weir last read the customer's subscriptions, or zero if it never has.
+	ReadAt time.Time `json:"read_at"`
+	// Placed reports that the comparison of invoices has found the usage on a line that it can't compare, or on none.
+	Placed bool `json:"placed"`
 	// Finalized reports that weir has seen the invoice, which closed at that time.
 	Finalized bool `json:"finalized"`
 	// WrittenOff reports that what the invoice's line lacks is written off. Stays reports that it is known not to be
@@ -93,7 +119,7 @@ type Prospect struct {
 	Unsubscribed bool      `json:"unsubscribed"`
 	// Cut is when an invoice has ended the period before the usage early, if no later period is known. Otherwise it is zero.
 	Cut time.Time `json:"cut"`
-	// Gap is nil unless relays have found that the customer's usage gets on no invoice.
+	// Gap is nil unless invoices or subscriptions show that the customer's usage gets on no invoice.
 	Gap *Gap `json:"gap"`
 	// Undecided reports that the usage's line, or its lack of one, waits for a person.
 	Undecided bool `json:"undecided"`
@@ -102,7 +128,7 @@ type Prospect struct {
 // Gap is usage that no invoice bills, for a reason that holds for all usage of its time.
 type Gap struct {
 	Cause settle.Cause `json:"cause"`
-	Until time.Time    `json:"period_end"` // its latest usage
+	Until time.Time    `json:"period_end"` // its latest usage, or when the subscriptions were read
 	// Covers reports that it has the time that was asked about, and Lasts that weir knows of no change since.
 	Covers bool `json:"covers"`
 	Lasts  bool `json:"lasts"`
@@ -122,6 +148,36 @@ func (p Prospect) Unseen() bool { return !p.Subscribed && !p.Known }
 // Unbilled reports whether weir knows that no invoice awaits the usage.
 func (p Prospect) Unbilled() bool { return p.Unsubscribed || p.Gap != nil && p.Gap.Covers }
 
+// AwaitsLastInvoice reports whether the usage is from the last period of a subscription that has ended, and weir can't
+// tell yet whether that has left an invoice.
+func (p Prospect) AwaitsLastInvoice() bool {
+	inLastPeriod := !p.Ended.IsZero() && !p.Closes.Before(p.Ended)
+	return inLastPeriod && !p.Finalized && !p.Placed && !p.Unbilled()
+}
+
+// stored is an element of what readSQL returns.
+type stored struct {
+	Prospect
+	// LacksPrice reports that the customer's subscriptions have only prices for other meters, from the usage on.
+	LacksPrice bool `json:"lacks_price"`
+	// PrecedesPrice reports that the customer has subscriptions, but got no price for the meter before the usage.
+	PrecedesPrice bool `json:"precedes_price"`
+}
+
+// prospect adds what the subscriptions show before any invoice does. The lane's were last read at readAt.
+func (s stored) prospect(readAt time.Time) Prospect {
+	p := s.Prospect
+	p.ReadAt = cmp.Or(p.ReadAt, readAt)
+	switch {
+	case p.Unbilled():
+	case s.LacksPrice && !p.ReadAt.IsZero():
+		p.Gap = &Gap{Cause: settle.NoPrice, Until: p.ReadAt, Covers: !p.At.After(p.ReadAt), Lasts: true}
+	case s.PrecedesPrice && p.Gap == nil:
+		p.Gap = &Gap{Cause: settle.NoPrice}
+	}
+	return p
+}
+
 const readSQL = `
 SELECT coalesce(json_agg(to_jsonb(u) || to_jsonb(closing) || to_jsonb(lines) ORDER BY u.n), '[]')
   FROM ROWS FROM (json_to_recordset($1::text::json) AS (lane text, customer text, meter text, tenant text, since timestamptz))
@@ -134,7 +190,42 @@ const firstAnswers = 3 * time.Second
 // Read returns a Prospect for each usage. Of several databases, each has the edges of its own tenants, and only the first
 // has invoice lines. first is nil if db is that one. grace is the provider's InvoiceGrace.
 func Read(ctx context.Context, db, first fetch.DB, grace time.Duration, usage ...Used) ([]Prospect, error) {
+	own, err := readOne(ctx, db, grace, usage)
+	if err != nil || first == nil {
+		return own, err
+	}
+	asking, cancel := context.WithTimeout(ctx, firstAnswers)
+	defer cancel()
+	// While the first database is down, items must still be settled in the others.
+	invoiced, _ := readOne(asking, first, grace, usage)
+	for i, c := range invoiced {
+		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
+			own[i] = c
+		}
+		own[i].Subscribed = own[i].Subscribed || c.Subscribed
+		own[i].Priced = c.Priced
+		own[i].ReadAt = c.ReadAt
+		own[i].Placed = c.Placed
+		own[i].Gap = c.Gap
+		own[i].Undecided = c.Undecided
+	}
+	return own, nil
+}
+
+// readOne is Read for one database.
+func readOne(ctx context.Context, db fetch.DB, grace time.Duration, usage []Used) ([]Prospect, error) {
 	const step = "read when invoices close"
+	states, err := periods.LastStates(ctx, db)
+	if err != nil {
+		return nil, err
+	}
+	meterIDs := map[string]map[string]string{}
+	for lane, state := range states {
+		if state.MeterIDs != nil {
+			meterIDs[lane] = state.MeterIDs
+		}
+	}
+	ids, _ := json.Marshal(meterIDs) // maps of texts: it can't fail
 	text, err := json.Marshal(append([]Used{}, usage...))
 	if err != nil {
 		return nil, fetch.Wrap(step, err)
@@ -143,21 +234,10 @@ func Read(ctx context.Context, db, first fetch.DB, grace time.Duration, usage ..
 	for cause := range unlined {
 		causes = append(causes, string(cause))
 	}
-	own, err := fetch.Value[[]Prospect](ctx, db, step, readSQL, string(text), grace.Seconds(), causes)
-	if err != nil || first == nil {
-		return own, err
+	rows, err := fetch.Value[[]stored](ctx, db, step, readSQL, string(text), grace.Seconds(), causes, string(ids))
+	var all []Prospect
+	for _, row := range rows {
+		all = append(all, row.prospect(states[row.Lane].ReadAt()))
 	}
-	asking, cancel := context.WithTimeout(ctx, firstAnswers)
-	defer cancel()
-	// While the first database is down, items must still be settled in the others.
-	invoiced, _ := Read(asking, first, nil, grace, usage...)
-	for i, c := range invoiced {
-		if c.Finalized || !c.Ended.IsZero() || (c.Known || !c.Cut.IsZero()) && !own[i].Known {
-			own[i] = c
-		}
-		own[i].Subscribed = own[i].Subscribed || c.Subscribed
-		own[i].Gap = c.Gap
-		own[i].Undecided = c.Undecided
-	}
-	return own, nil
+	return all, err
 }
