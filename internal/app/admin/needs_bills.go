@@ -21,21 +21,12 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	if len(queue.Groups) == 0 {
 		return nil
 	}
-	add := func(n problem.Case, uncertain bool, groups ...Group) {
+	add := func(n problem.Case, groups ...Group) {
 		n.Unbilled = slices.ContainsFunc(groups, f.unbilled)
-		n = n.As(queueSeverity(groups))
-		for _, g := range groups {
-			if !g.settled && f.mayBeInvoiced(g) {
-				n.By = s.Closes
-			}
-		}
-		if uncertain && s.Resend != nil && s.Resend.After(f.Now) && (n.By == nil || s.Resend.Before(*n.By)) {
-			n.By, n.Resend = s.Resend, true
-		}
-		all = append(all, n)
+		all = append(all, f.withDeadline(n.As(queueSeverity(groups)), s, groups))
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]
-	add(g.problem(delivery.Queued), g.mayBeBilled(), g)
+	add(g.problem(delivery.Queued), g)
 	if len(rest) == 0 {
 		return all
 	}
@@ -54,8 +45,31 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	if uncertain > 0 {
 		n.Fix += " Resending an uncertain item is safe only within the provider's 24 hours."
 	}
-	add(n, uncertain > 0, rest...)
+	add(n, rest...)
 	return all
+}
+
+// withDeadline gives the problem of some groups the earliest deadline that their own items have.
+func (f *Flow) withDeadline(n problem.Case, s *monitor.Safety, groups []Group) problem.Case {
+	var whose string
+	for _, g := range groups {
+		for _, d := range s.Deadlines {
+			own := d.State == g.State && d.Reason == g.Code
+			if own && !g.settled && f.mayBeInvoiced(g) && (n.By == nil || d.Closes.Before(*n.By)) {
+				n.By = &d.Closes
+				n.Resend = false
+				whose = d.Tenant
+			}
+		}
+		if by := s.Resend[g.Code]; g.mayBeBilled() && by.After(f.Now) && (n.By == nil || by.Before(*n.By)) {
+			n.By = &by
+			n.Resend = true
+		}
+	}
+	if n.By != nil && !n.Resend && whose != n.Tenant {
+		n.Text += " The first invoice to close is that of tenant `" + sanitize.Line(whose) + "`."
+	}
+	return n
 }
 
 // queueSeverity returns whom groups of the queue need. An uncertain item can be resent safely only for a day, while

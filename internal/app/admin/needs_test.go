@@ -20,7 +20,7 @@ func TestNeedsAreOrderedByDeadline(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	f := &Flow{Now: now}
 	s := &monitor.Safety{
-		Closes: new(now.Add(24 * time.Hour)),
+		Deadlines: []monitor.Deadline{{Closes: now.Add(24 * time.Hour)}},
 		Held: []count.HeldUsage{
 			{Reason: "no_customer", Closes: now.Add(48 * time.Hour)},
 			{Reason: "unknown_meter", Closes: now.Add(time.Hour)},

@@ -77,7 +77,11 @@ func (db *Database) noteUsage(ctx context.Context, f *Flow, waiting *Waiting) er
 		if g == nil {
 			continue
 		}
-		p := unbilled.Part{Meter: db.meterOf(i.Meter), Reason: "items." + i.State, Why: "Items are " + i.State}
+		event := i.Meter
+		for _, lane := range g.Lanes { // an invoice line that lacks the item has the meter of its feature
+			event = cmp.Or(db.Settings.Features(lane)[i.Meter], event)
+		}
+		p := unbilled.Part{Meter: db.meterOf(event), Reason: "items." + i.State, Why: "Items are " + i.State}
 		if db.Settings.Usage.Meters[p.Meter].Aggregate == "last" && i.Count > 1 { // levels don't add up
 			i.Amount = ""
 		}

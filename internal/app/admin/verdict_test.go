@@ -59,7 +59,7 @@ func (s *situation) usageWaits(d time.Duration) {
 
 func (s *situation) queued(state machine.State) {
 	s.queue = Waiting{Items: 1, Groups: []Group{{State: state, Items: 1, Lanes: []string{"eu"}}}}
-	s.safety.Closes = s.ago(-29 * 24 * time.Hour)
+	s.safety.Deadlines = []monitor.Deadline{{State: state, Closes: *s.ago(-29 * 24 * time.Hour)}}
 }
 
 func (s *situation) fails(step relay.Step) {
@@ -195,7 +195,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		},
 		"Usage flows. One thing needs you within 40m0s.": func(s *situation) {
 			s.queued(machine.Quarantined)
-			s.safety.Closes = s.ago(-40 * time.Minute)
+			s.safety.Deadlines[0].Closes = *s.ago(-40 * time.Minute)
 		},
 		"Usage hasn't flowed for 1m0s: ann has paused the lane. " +
 			"Nothing needs you yet: act only if this lasts another 4m0s.": func(s *situation) { s.pause(time.Minute) },

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -8,6 +10,8 @@ import (
 
 	"github.com/weir-relay/weir/exporter/stripe/sandbox"
 	"github.com/weir-relay/weir/internal/app/explain"
+	"github.com/weir-relay/weir/internal/billing/unbilled"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -44,7 +48,7 @@ func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
 			d.enqueueTokens(27*time.Hour, "c", 200)
 			d.sendAt(28 * time.Hour)
 			d.compareNow()
-			d.run("explain", "cus_c").wants(exitOK, "weir expects no invoice", tt.why)
+			d.run("explain", "cus_c").wants(exitOK, "weir expects no invoice", tt.why, "What to do: ", "a price for tokens")
 			d.run("status").wants(exitOK).omits("no subscription yet") // it is free, or has its ticket
 			if got := d.awaited("cus_c"); got != "weir expects none" {
 				t.Errorf("on the invoice: %s", got)
@@ -164,4 +168,130 @@ INSERT INTO weir.periods (exporter, subscription, item, begins, ends, customer, 
 SELECT 'stripe', 'sub_' || n, 'si', now() - interval '1 day', $1::timestamptz + n * interval '1 hour', 'cus_' || n, 'm', 'p', now(), false, true, now()
   FROM generate_series(0, 300) n`, ends)
 	b.run("pause", "stripe").wants(exitOK, "The next invoice closes at "+ends.Add(time.Hour).Format(time.RFC3339))
+}
+
+// enqueueQuarantined enqueues tokens that wait for a person.
+func (d *invoicedDay) enqueueQuarantined(at time.Duration, customer string, value int, reason string) {
+	d.db.Exec(d.t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, quarantine_reason, payload)
+VALUES ($1, gen_random_uuid(), 'test', $4,
+        jsonb_build_object('customer', 'cus_' || $1, 'meter', 'tokens', 'value', $2::int, 'timestamp', $3::timestamptz))`,
+		customer, value, d.zero.Add(at), reason)
+}
+
+// Only a price for the item's own meter promises a bill, before any invoice shows it. The invoices then agree.
+func TestPreviewPromisesOnlyWhatHasAPrice(t *testing.T) {
+	d := newFirstDay(t, "meters: {tokens: {}}")
+	d.subscribe(0, "words", "flexible", "words")
+	d.subscribe(0, "both", "flexible", "words")
+	d.subscribe(0, "both", "flexible", "tokens")
+	d.subscribe(2*time.Hour, "later", "flexible", "tokens")
+	for i, customer := range []string{"words", "both", "later"} {
+		d.enqueueQuarantined(time.Hour, customer, 10+i, "meter_unknown")
+	}
+	d.run("requeue", "2").wants(exitOK, "Unknown: ", "weir hasn't followed the subscriptions")
+	d.work()
+	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
+	d.run("requeue", "1").wants(exitOK, "No. Customer cus_words had no price for this meter", "but bill nothing")
+	d.run("requeue", "2").wants(exitOK, "Yes. The first invoice closes")
+	d.run("requeue", "3").wants(exitOK, "Probably not: customer cus_later had no price for this meter")
+
+	d.db.Exec(t, `
+UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('listed', stopped, 'followed', stopped))::json
+  FROM (SELECT now() - interval '3 days') relays (stopped)
+ WHERE kind = 'periods/stripe'`)
+	d.run("requeue", "2").wants(exitOK, "weir last read the subscriptions 3d")
+
+	d.confirm("the meter exists", "requeue", "1", "2", "3").wants(exitOK)
+	d.work()
+	billed := map[string]string{}
+	for _, in := range d.nextInvoices() {
+		billed[in.Customer] += fmt.Sprint(in.Lines.Data)
+	}
+	for customer, amount := range map[string]string{"cus_words": "{10}", "cus_both": "{11}", "cus_later": "{12}"} {
+		if strings.Contains(billed[customer], amount) != (customer == "cus_both") {
+			t.Errorf("the invoices of %s have %s", customer, billed[customer])
+		}
+	}
+}
+
+// weir learns of a cancellation well before it can tell that no invoice follows.
+func TestCancellationLeavesTheInvoiceInDoubt(t *testing.T) {
+	d := newFirstDay(t, "meters: {tokens: {}}")
+	gone := d.subscribe(0, "gone", "flexible", "tokens")
+	d.subscribe(0, "stays", "flexible", "tokens")
+	d.enqueueTokens(time.Hour, "gone", 100)
+	d.enqueueTokens(time.Hour, "stays", 200)
+	d.sendAt(2 * time.Hour)
+	d.enqueueQuarantined(3*time.Hour, "gone", 5, "meter_unknown")
+	d.ask(time.Since(d.zero)-2*time.Second, http.MethodDelete, "/v1/subscriptions/"+gone.ID, "")
+	d.work()
+	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
+	d.run("show", "1").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_gone").omits("Nothing:")
+	d.run("requeue", "3").wants(exitOK, "Unknown. The subscription of cus_gone had ended")
+	d.run("show", "2").wants(exitOK, "Nothing:")
+}
+
+func TestEachProblemHasTheDeadlineOfItsOwnTenant(t *testing.T) {
+	t.Parallel()
+	b := newBilling(t, sandbox.Config{})
+	configure(t, b.cli, "usage: {meters: {tokens: {customers: table}}}")
+	now := time.Now().UTC().Truncate(time.Minute)
+	b.db.Exec(t, `
+INSERT INTO weir.edges (tenant_key, at)
+SELECT tenant, $1::timestamptz + days * interval '24 hours'
+  FROM (VALUES ('a', -1), ('a', 20), ('b', -1), ('b', 2)) e (tenant, days)`, now)
+	b.db.Exec(t, `
+INSERT INTO weir.outbox (tenant_key, subject_ref, mode, quarantine_reason, payload)
+SELECT tenant, gen_random_uuid(), 'test', reason,
+       jsonb_build_object('customer', 'cus_' || tenant, 'meter', 'tokens', 'value', '1', 'timestamp', now())
+  FROM (VALUES ('a', 'meter_unknown'), ('a', 'meter_unknown'), ('b', 'no_account')) i (tenant, reason);
+INSERT INTO weir.usage (tenant_key, meter) VALUES ('a', 'tokens'), ('b', 'tokens')`)
+	b.run("run", "--once", "--flush")
+	var status struct{ Needs []problem.Case }
+	b.run("status", "--json").json(&status)
+	got := map[string]string{}
+	for _, p := range status.Needs {
+		if p.By != nil {
+			got[p.Code] = fmt.Sprint(p.Tenant, " in ", int(p.By.Sub(now).Hours()/24))
+		}
+	}
+	want := map[string]string{"reason.items": "a in 20", "queue.items": "b in 2", "held.no_customer": "b in 2"}
+	if !maps.Equal(got, want) {
+		t.Errorf("want the deadlines, in days, %v; got %v", want, got)
+	}
+}
+
+// An invoice line also lacks the usage of an item that waits, but only the item's problem has that amount.
+func TestQuarantinedUsageIsCountedOnce(t *testing.T) {
+	d := newInvoicedDay(t, sandbox.Readings{})
+	d.mapChat("tokens", `version: "1"`, "")
+	gone := d.subscribe(0, "gone", "flexible", "tokens")
+	d.subscribe(0, "c", "flexible", "tokens")
+	d.enqueueTokens(time.Hour, "gone", 1000)
+	d.sendAt(2 * time.Hour)
+	d.enqueueQuarantined(time.Hour, "gone", 11, "meter_unknown")
+	d.enqueueChat(44)
+	d.confirm("a dispute", "hold", "3").wants(exitOK)
+	d.enqueueQuarantined(time.Hour, "c", 500, "meter_unknown")
+	d.ask(3*time.Hour, http.MethodDelete, "/v1/subscriptions/"+gone.ID, "")
+	d.compareNow()
+	var status struct {
+		Needs []problem.Case
+		Usage unbilled.Usage `json:"unbilled_usage"`
+	}
+	d.run("status", "--json").json(&status)
+	amounts := map[string]string{}
+	for _, p := range status.Needs {
+		if p.Family() == "invoice" {
+			amounts[p.Customer] = p.Amount
+		}
+	}
+	if want := map[string]string{"cus_gone": "1000", "cus_c": ""}; !maps.Equal(amounts, want) {
+		t.Errorf("want the amounts %v, got %v", want, amounts)
+	}
+	if got := status.Usage.Words(); got != "1,555 `tokens`" {
+		t.Errorf("not billed: %s", got)
+	}
+	d.run("status").wants(exitOK, "1,000 of `tokens`", "511 `tokens`").omits("1,011", "544")
 }

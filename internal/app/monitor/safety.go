@@ -35,10 +35,10 @@ type Safety struct {
 	Accepted *time.Time `json:"first_accepted"`
 	// Twice are the items that the provider may have counted twice, as long as its sums don't show otherwise.
 	Twice []int64 `json:"twice"`
-	// Closes is when the first invoice closes for which one of the oldest items of the queue is meant, and Resend when
-	// the provider may forget the first uncertain item.
-	Closes *time.Time `json:"closes"`
-	Resend *time.Time `json:"resend"`
+	// Deadlines has one for each state and reason of the queue, unless no invoice awaits its items.
+	Deadlines []Deadline `json:"deadlines"`
+	// Resend has when the provider may forget the first uncertain item, by the items' reason.
+	Resend map[string]time.Time `json:"resend_by"`
 	reconcile.Findings
 	// Compared are the lanes that are compared with their provider, and Unconfirmed is when the first item was accepted
 	// that waits for it.
@@ -50,6 +50,34 @@ type Safety struct {
 	// Problems are those of the relays' latest inspection, or nil if the next one is overdue.
 	Problems []problem.Case `json:"problems"`
 }
+
+// Deadline is when the first invoice closes for which one of the oldest items of a state and reason is meant.
+type Deadline struct {
+	State  machine.State `json:"state"`
+	Reason string        `json:"reason"`
+	Tenant string        `json:"tenant"` // whose invoice it is
+	Closes time.Time     `json:"closes"`
+}
+
+// deadlinesSQL looks at 200 items of the queue. It takes the oldest of each reason in turn.
+const deadlinesSQL = `
+WITH RECURSIVE reasons (reason) AS (
+    SELECT min(reason) FROM weir.attention
+     UNION ALL
+    SELECT (SELECT min(a.reason) FROM weir.attention a WHERE a.reason > r.reason) FROM reasons r WHERE r.reason IS NOT NULL
+), oldest AS (
+    SELECT a.*
+      FROM (SELECT reason FROM reasons LIMIT 50) r,
+           LATERAL (SELECT *, row_number() OVER (ORDER BY id) AS place
+                      FROM (SELECT * FROM weir.attention WHERE reason = r.reason ORDER BY id LIMIT 200) a) a
+     ORDER BY a.place
+     LIMIT 200
+)
+SELECT json_agg(d)
+  FROM (SELECT DISTINCT ON (u.state, u.reason) u.state, u.reason, u.tenant, prospect.closes
+          FROM oldest u, LATERAL (` + closing.ProspectSQL + `) prospect
+         WHERE NOT prospect.unsubscribed
+         ORDER BY u.state, u.reason, prospect.closes, u.id) d`
 
 // firstPackedSQL is the first acceptance of an unconfirmed item in the 200 packs that have waited longest.
 const firstPackedSQL = `(
@@ -109,11 +137,12 @@ SELECT (SELECT at FROM latest) AS audited,
                FROM drifts, jsonb_array_elements(candidates) c
               WHERE side = 'provider' AND formula <> 'last' AND c ->> 'state' = 'accepted' AND (c ->> 'value')::numeric > 0
               ORDER BY 1) AS twice,
-       (SELECT min(closes) FILTER (WHERE NOT unsubscribed)
-          FROM (SELECT lane, customer, meter, tenant, since FROM weir.attention ORDER BY id LIMIT 200) u,
-               LATERAL (` + closing.ProspectSQL + `) prospect) AS closes,
-       (SELECT min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) + $3 * interval '1 second'
-          FROM (SELECT id FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a) AS resend,
+       (` + deadlinesSQL + `) AS deadlines,
+       (SELECT json_object_agg(reason, attempted + $3 * interval '1 second')
+          FROM (SELECT reason, min((SELECT d.first_attempt_at FROM weir.deliveries d WHERE d.id = a.id)) AS attempted
+                  FROM (SELECT id, reason FROM weir.attention WHERE state = 'uncertain' ORDER BY id LIMIT 1000) a
+                 GROUP BY reason) a
+         WHERE attempted IS NOT NULL) AS resend_by,
        (SELECT count(*) FROM drifts) AS differ,
        (SELECT min(found_at) FROM drifts) AS differ_since,
        (SELECT json_agg(json_build_object('meter', meter, 'customer', customer, 'surplus', surplus, 'refusal', refusal, 'closes', ` + closing.AtSQL + `))

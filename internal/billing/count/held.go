@@ -93,7 +93,7 @@ type HeldUsage struct {
 	Rows    int64     `json:"rows"`
 	Amount  string    `json:"amount,omitempty"` // that isn't billed; "" if it isn't known
 	Tenants int64     `json:"tenants"`
-	Tenant  string    `json:"tenant"` // the first of them
+	Tenant  string    `json:"tenant"` // whose invoice closes first, among the 20 that have waited longest
 	Since   time.Time `json:"since"`
 	Closes  time.Time `json:"closes"`
 	Partial bool      `json:"partial"` // there may be more than was counted
@@ -115,17 +115,22 @@ type HeldShare struct {
 const HeldSQL = `
 WITH asked (tenant) AS (SELECT '')
 SELECT json_agg(h ORDER BY since, meter)
-  FROM (SELECT u.*, ` + closing.AtSQL + ` AS closes
+  FROM (SELECT h.*, first.*
           FROM (SELECT meter, held AS reason, row_lane, sum(windows) AS windows, sum(rows) AS rows, count(*) AS tenants,
-                       trim_scale(sum(amount))::text AS amount, min(tenant_key) AS tenant, min(since) AS since,
-                       NULL::text AS lane, NULL::text AS customer,
+                       trim_scale(sum(amount))::text AS amount, min(since) AS since,
                        json_agg(json_build_object('tenant', tenant_key, 'amount', trim_scale(amount)::text, 'rows', rows,
-                                                  'decidable', decidable) ORDER BY since, tenant_key) AS shares,
+                                                  'decidable', decidable, 'since', since) ORDER BY since, tenant_key) AS shares,
                        sum(sum(windows)) OVER () >= ` + unbilled.MostWindowsSQL + ` OR count(*) OVER () > 20 AS partial
                   FROM (` + unbilled.HeldSQL + `) w
                  GROUP BY 1, 2, 3
                  ORDER BY since, meter
-                 LIMIT least(20, $1::integer)) u) h`
+                 LIMIT least(20, $1::integer)) h,
+               LATERAL (SELECT u.tenant, ` + closing.AtSQL + ` AS closes
+                          FROM (SELECT tenant, since, h.meter, NULL::text AS lane, NULL::text AS customer
+                                  FROM json_to_recordset(h.shares) AS s (tenant text, since timestamptz)
+                                 LIMIT 20) u
+                         ORDER BY closes, u.tenant COLLATE "C"
+                         LIMIT 1) first) h`
 
 // Parts returns the usage by tenant.
 func (h HeldUsage) Parts() (parts []unbilled.Part) {

@@ -29,8 +29,9 @@ type wrongBill struct {
 	customers []string
 	lines     []store.Stored
 	lacks     decimal.Decimal
-	note      string       // why the policy hasn't carried the latest
-	refunds   []store.Cost // of the lines whose price is known
+	queued    decimal.Decimal // of lacks, what has a problem of its own
+	note      string          // why the policy hasn't carried the latest
+	refunds   []store.Cost    // of the lines whose price is known
 	// aboveLimit means that a higher write_off_up_to would settle one of the lines.
 	aboveLimit bool
 }
@@ -56,7 +57,16 @@ func (b wrongBill) problem() problem.Case {
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand
-	p := fault.kind.New(fix, "For %s, %s of `%s` %s.", whom, units.Thousands(b.lacks.Abs().String()), b.Meter, fault.what)
+	own := b.lacks.Sub(b.queued).Abs()
+	p := fault.kind.New(fix, "For %s, %s of `%s` %s.", whom, units.Thousands(own.String()), b.Meter, fault.what)
+	switch {
+	case b.queued.IsZero():
+	case own.IsZero():
+		p.Text = fmt.Sprintf("For %s, the difference is only usage of `%s` that waits in the queue, and is counted there.", whom, b.Meter)
+		p.Fix = "Settle that usage first: `weir queue` says how. " + p.Fix
+	default:
+		p.Text += " That is without the usage that waits in the queue, and is counted there."
+	}
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(len(b.lines)) + " " + p.Text
 	}
@@ -67,7 +77,9 @@ func (b wrongBill) problem() problem.Case {
 		p.Text += " " + b.refundText()
 	}
 	p.Subject = b.Subject
-	p.Amount = b.lacks.Abs().String()
+	if b.queued.IsZero() || !own.IsZero() {
+		p.Amount = own.String()
+	}
 	if b.aboveLimit {
 		p.Fix += " If such amounts aren't worth your time, raise the meter's `write_off_up_to`: relays then write them " +
 			"off, for every customer."
@@ -247,8 +259,19 @@ func wrongBills(lines []store.Stored) (bills []wrongBill) {
 			open = l.Twice().Neg()
 		}
 		bills[i].lacks = bills[i].lacks.Add(open)
+		bills[i].queued = bills[i].queued.Add(inQueue(&l, open))
 	}
 	return bills
+}
+
+// inQueue returns how much of a line's open amount is usage that is held, or whose items wait for a person.
+func inQueue(l *store.Stored, open decimal.Decimal) (queued decimal.Decimal) {
+	for _, c := range l.Causes {
+		if slices.Contains([]verdict.Code{verdict.Quarantined, verdict.Rejected, verdict.Uncertain, verdict.Held}, c.Code) {
+			queued = queued.Add(settle.Common(open.Sub(queued), c.Quantity.Neg()))
+		}
+	}
+	return queued
 }
 
 // faultOfCause returns the shared fault of usage that waits for the seller's choice for its cause, or else "".
