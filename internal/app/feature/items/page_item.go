@@ -116,6 +116,9 @@ func (p *itemPage) Title() string {
 	if strings.HasPrefix(p.Advice[0], admin.OffInvoice) {
 		says = "was accepted by the provider, but is on no invoice."
 	}
+	if strings.HasPrefix(p.Advice[0], admin.MaybeOffInvoice) {
+		says = "was accepted by the provider, but may get on no invoice."
+	}
 	if p.Replaced {
 		says = "is replaced: another item stands for it."
 	} else if p.AbandonedAt != nil {
