@@ -47,7 +47,7 @@
 // # Limits
 //
 //   - Each item costs time until it is packed, and also afterwards if it is a level, or if fewer than 50 of an hour share
-//     their dimensions and other keys. A million of those take Read about 15 seconds, in one snapshot.
+//     their dimensions and other keys. A million of those take Read about 20 seconds, in one snapshot.
 //   - Totals include rows that were removed. If windows or items are removed, the page goes by what is left, and says
 //     so.
 //   - No index leads to an hour's rows. weir looks first among the transactions of that time, and reads at most 1.2
