@@ -156,6 +156,8 @@ func (p *previewPage) Whom() string {
 	switch {
 	case billed == unbilled, unbilled && p.Doubtful > 0, p.Caveat() != "":
 		return "Whose usage it is"
+	case billed && (p.Late != "" || p.valueTo(machine.Pending) == ""): // no check has found an invoice for all of it
+		return "Whose usage it is"
 	case billed:
 		return "Who is billed"
 	}
