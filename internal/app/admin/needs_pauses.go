@@ -97,7 +97,7 @@ func (f *Flow) PauseProblem(l *Lane) problem.Case {
 		return p
 	case bills && waiting != nil:
 		kind := delivery.Paused
-		fix := "Usage waits, and misses its invoice only if that closes before the pause ends. " + resume + " ends the pause."
+		fix := "The usage misses its invoice only if the invoice closes during the pause. " + resume + " ends the pause."
 		if f.Age(*waiting) >= behindAfter {
 			kind = delivery.PausedTooLong
 		}

@@ -27,7 +27,7 @@ func TestQueueCorrectsOneMistypedMeter(t *testing.T) {
 
 	s.post("/decisions", "of", of, "value", " ").is(http.StatusConflict).has("enter the right value")
 	s.post("/decisions", "of", of, "value", "seat_minuets").has("Is the cause gone? No. 2 items would be quarantined again")
-	preview := s.post("/decisions", "of", of, "value", "seat_minutes").has("t_a seat_minutes 2 20 seat_minutes").lacks("quarantined again")
+	preview := s.post("/decisions", "of", of, "value", "seat_minutes").has(`meter seat "minuts"`, "t_a seat_minutes 2 20 seat_minutes").lacks("quarantined again")
 	confirmation := []any{"of", preview.find(`name="of" value="([^"]*)"`), "token", preview.find(`name="token" value="([^"]*)"`), "reason", "a typo"}
 	s.reader().post("/decisions", confirmation...).is(http.StatusForbidden)
 	s.post("/decisions", confirmation...).has("Done.")

@@ -75,6 +75,7 @@ func TestReadersSeeNoMaskedValue(t *testing.T) {
 		s.reader().get(path).is(403)
 	}
 	s.reader().post("/previews", "of", "act=requeue&payload=email%3Da").is(403)
+	s.reader().post("/decisions", "of", "do=replace&field=meter&items="+url.QueryEscape("id=1&payload=email%3Da"), "value", "m").is(403)
 
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 		VALUES ('t', 'm', 'events', 'test', '1', jsonb_build_object('weir_body', '{"email": "ada@example.com"}'))`)

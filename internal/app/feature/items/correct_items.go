@@ -122,6 +122,7 @@ func (k *correction) print(w kit.Text, found *admin.Replacements) error {
 	if found.Fate == admin.Billed {
 		header = append(header, "USAGE")
 	}
+	w.Say("For the items with %s:", admin.FilterWords(k.filter))
 	t := w.Table(header...)
 	for _, c := range all {
 		row := []any{c.tenant, k.value, c.items, units.Thousands(c.quantity.String()) + " " + c.meter}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
@@ -162,6 +163,9 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 	if p.Answer.Asks != "" && r.PostForm.Has("value") {
 		p.Args[p.Answer.Asks] = strings.TrimSpace(r.PostForm.Get("value"))
 	}
+	if err := c.checkSelection(r, p.Args["items"]); err != nil {
+		return nil, err
+	}
 	switch p.Answer {
 	case delivery.ChangeCustomer:
 		p.Command = changeCustomerCommand()
@@ -174,6 +178,19 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 		return nil, web.BadRequest("The console has no command for %q.", key)
 	}
 	return p, nil
+}
+
+// checkSelection refuses a decision's filter of items that the request's user may not use.
+func (c *site) checkSelection(r *http.Request, items string) error {
+	if items == "" {
+		return nil
+	}
+	var f inspect.Filter
+	if err := addAddress(&f, items); err != nil {
+		return web.BadRequest("The form can't be read: %v.", err)
+	}
+	_, err := c.filter(r, admin.FilterValues(f))
+	return err
 }
 
 // formOf returns the field "of" that gives an answer.
