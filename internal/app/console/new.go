@@ -85,7 +85,7 @@ func newConsole(with Config) *Console {
 	c := &Console{version: with.Version, features: with.Features, reading: make(chan struct{}, maxPages)}
 	c.Site = &web.Site{
 		Config: with.Settings, Settings: with.Settings.HTTP.Console, Log: with.Logger,
-		Interval: 2 * time.Second, Show: c.show,
+		Interval: 2 * time.Second,
 	}
 	c.Jobs.Brief = 4 * c.Settings.QueryTimeout
 	c.Front = c.Site

@@ -30,9 +30,3 @@ func (c *Console) serveDatabase(w http.ResponseWriter, r *http.Request) error {
 	}
 	return web.NotFound("There is no database %s: %s.", r.PathValue("label"), c.Config.Choices())
 }
-
-// show answers a form with a view.
-func (c *Console) show(w http.ResponseWriter, r *http.Request, v *web.View) {
-	read := func(*http.Request) (*web.View, error) { return v, nil }
-	c.servePage(w, r, web.Route{Read: read, Parameters: []string{"*"}}) // the form is handled, whatever its address has
-}

@@ -31,9 +31,6 @@ type Site struct {
 	Jobs     Jobs
 	Interval time.Duration // between live updates
 
-	// Show answers a form with a view.
-	Show func(http.ResponseWriter, *http.Request, *View)
-
 	needs needs
 }
 
