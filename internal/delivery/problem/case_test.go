@@ -44,3 +44,9 @@ func TestJSON(t *testing.T) {
 		}
 	}
 }
+
+func TestUndeclaredCodeRaisesAnAlert(t *testing.T) {
+	if c := Lookup("usage.silnet").New("", "it is wrong"); !c.Fails() || c.Code != "usage.silnet" {
+		t.Errorf("got %+v, want a ticket under its own code", c)
+	}
+}

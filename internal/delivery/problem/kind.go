@@ -82,7 +82,8 @@ func Catalogue() []*Kind {
 	return slices.SortedFunc(maps.Values(catalogue), func(a, b *Kind) int { return cmp.Compare(a.Code, b.Code) })
 }
 
-// Lookup returns the kind of a code. One that another release has stored may have none, and is then its own title.
+// Lookup returns the kind of a code. A code that is misspelt, or that another release has stored, may have none. It is
+// then its own title, and a ticket: as a note, the problem would reach nobody.
 func Lookup(code string) *Kind {
 	family, name, _ := strings.Cut(code, ".")
 	switch all := catalogue[family+".*"]; {
@@ -91,7 +92,7 @@ func Lookup(code string) *Kind {
 	case all != nil:
 		return all.Named(name)
 	}
-	return &Kind{Code: code, Title: code}
+	return &Kind{Code: code, Title: code, Severity: Ticket}
 }
 
 // Codes returns the value of the attribute "problem", by which a line of the log says what it is about.
