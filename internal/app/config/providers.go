@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/weir-relay/weir/exporter/metronome"
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/internal/delivery/purpose"
@@ -41,9 +42,10 @@ func (c *Config) Event(meter string) string {
 
 // Account is what a lane's settings say about its account at a provider.
 type Account struct {
-	ID             string // that its items name, or ""
-	MappingVersion string // of its new items
-	Strict         bool   // an error of the account prevents the start
+	ID             string   // that its items name, or ""
+	MappingVersion string   // of its new items
+	Strict         bool     // an error of the account prevents the start
+	Meters         []string // the event names of those that have settings in the lane
 
 	features               map[string]string
 	pollsReports, webhooks bool
@@ -57,6 +59,7 @@ func (c *Config) Account(lane string) Account {
 		a.ID = s.Account
 		a.MappingVersion = cmp.Or(s.Mapping.Version, "1")
 		a.Strict = s.Strict
+		a.Meters = slices.Sorted(maps.Keys(s.Meters))
 		a.pollsReports = s.PollErrorReports
 		a.streams = s.Streams()
 		a.overflows = s.Overflows()
@@ -66,6 +69,13 @@ func (c *Config) Account(lane string) Account {
 		}
 	}
 	return a
+}
+
+// useTestMode changes the mode of a lane that has a setting for it. That of any other follows from its key.
+func (l *Lane) useTestMode() {
+	if s, ok := l.Settings.(*metronome.Settings); ok {
+		s.Mode = "test"
+	}
 }
 
 // UsualRoute returns the route of a lane's items that don't overflow, and whether the lane has several routes.

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-
-	"github.com/weir-relay/weir/exporter/metronome"
 )
 
 // useTestDatabase applies Sources.TestDatabase. It keeps what decides a bill, and drops what only production's machines
@@ -25,9 +23,7 @@ func (c *Config) useTestDatabase(url DSN) {
 			h.given = ""
 			h.file = ""
 		}
-		if s, ok := lane.Settings.(*metronome.Settings); ok {
-			s.Mode = "test"
-		}
+		lane.useTestMode()
 	}
 }
 

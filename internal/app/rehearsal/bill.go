@@ -10,7 +10,6 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
@@ -162,10 +161,8 @@ func EventNames(c *config.Config) []string {
 // outbox row needs no setting for its meter.
 func (b *Bill) checkMeters(c *config.Config) {
 	known := EventNames(c)
-	for _, lane := range c.Lanes {
-		if s, ok := lane.Settings.(*stripe.Settings); ok {
-			known = ledger.Names(known, slices.Collect(maps.Keys(s.Meters)))
-		}
+	for lane := range c.Lanes {
+		known = ledger.Names(known, c.Account(lane).Meters)
 	}
 	for _, l := range b.Lines {
 		if meant := setting.Nearest(l.Meter, known); meant != "" && !slices.Contains(known, l.Meter) {
