@@ -135,7 +135,7 @@ func TestPreviewSaysWhatWouldHappen(t *testing.T) {
 	d.must(err)
 	d.is([]any{p.Matched, p.Ready, p.Customers, p.LeftOut()[0].ID, p.Moves}, "[5 4 2 5 [{stripe quarantined pending seats 4 1 0}]]")
 	d.is([]any{p.Bills[0].Customer, p.Bills[0].Value, p.Bills[1].Value}, "[cus_0 0.6 0.4]")
-	d.answers(p, "gone? No. 4 items", "twice? No.", "billed? Yes.", "no relay runs it")
+	d.answers(p, "gone? No. 4 items", "twice? No.", "billed? Unknown: weir hasn't seen whether", "no relay runs it")
 
 	d.must(d.stripe.Seed(sandbox.Seed{Meters: []sandbox.Meter{{EventName: "seats"}}}))
 	d.pg.Exec(t, `INSERT INTO weir.edges VALUES ('t', date_trunc('second', now()) - interval '2 hours')`)
