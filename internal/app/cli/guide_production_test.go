@@ -308,11 +308,10 @@ func TestGuideInProduction(t *testing.T) {
 		}
 	}
 
-	correction := blocks(t, docs+"guide/6-fixing.md", "## A quantity was wrong")
-	d.follow(correction[0])
-	at, _, _ := strings.Cut(d.output, "|")
-	correction[1].text = strings.Replace(correction[1].text, "2026-03-01 14:03:07+00", at, 1)
-	d.follow(correction[1])
+	for _, command := range pastable(blocks(t, docs+"guide/6-fixing.md", "## Refund one event")[0].text) {
+		d.run(command)
+	}
+	d.run(pastable(d.output)[0])
 	d.run("weir usage flush --tenant acme")
 	d.sql("oncall", `SELECT 'billed', sum((payload->>'value')::numeric) FROM weir.items
 		WHERE tenant_key = 'acme' AND payload->>'customer' = 'cus_Qa81' AND state IN ('accepted', 'confirmed')`)

@@ -10,7 +10,8 @@
 //	subject_ref ─► the latest items; the identity that each known tenant would give it ───┘
 //
 // So a search costs time for each source and each customer, but not for each event. It may miss an older outbox row of a
-// tenant that shares its customer with others, or of a rare kind. Query.Tenant or the item's identifier finds that one.
+// tenant that shares its customer with others, of a rare kind, or with the id of some raw usage. Query.Tenant or the
+// item's identifier finds that one.
 //
 // # Refunding
 //

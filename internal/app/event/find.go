@@ -114,6 +114,14 @@ func (f *Found) Exact() []*Event {
 	return slices.DeleteFunc(slices.Clone(f.Events), func(e *Event) bool { return e.record == nil && e.ID != f.Name })
 }
 
+// Advice returns WhyNone for a terminal, with each sentence after a line break.
+func (f *Found) Advice() (text string) {
+	for _, sentence := range f.WhyNone() {
+		text += "\n  " + Plain(sentence)
+	}
+	return text
+}
+
 // WhyNone says why a search may have found nothing, and what to do. Commands stand in backquotes.
 func (f *Found) WhyNone() []string {
 	if f.Gone {

@@ -27,11 +27,11 @@ const latestItems = 20_000
 // ownKinds are the kinds of items that have no event of the application's.
 var ownKinds = []string{store.Kind, "window_copy", "carry", payload.Adjustment}
 
-// IsEvent reports whether an item is an application's event of usage, in a lane that bills.
-func IsEvent(db *admin.Database, r *machine.Record) bool {
+// IsEvent reports whether an item of a lane that bills is an application's event of usage.
+func IsEvent(r *machine.Record) bool {
 	u := admin.UsageOf(r)
 	own := slices.Contains(ownKinds, r.SubjectKind) || strings.HasPrefix(r.SubjectKind, refundKind)
-	return !own && db.Settings.Bills(r.Exporter) && u.Valued && !u.At.IsZero()
+	return !own && u.Valued && !u.At.IsZero()
 }
 
 // findItems adds the outbox rows.
@@ -48,7 +48,7 @@ func (s *search) findItems(ctx context.Context) error {
 		s.found.Incomplete = append(s.found.Incomplete, fmt.Sprintf("Only the first %d outbox rows were read.", mostEvents))
 	}
 	for _, r := range records {
-		if !IsEvent(s.db, r) || !s.wants(r.TenantKey) {
+		if !s.db.Settings.Bills(r.Exporter) || !IsEvent(r) || !s.wants(r.TenantKey) {
 			continue
 		}
 		e, err := s.readItem(ctx, r)
@@ -93,7 +93,8 @@ func (s *search) itemIDs(ctx context.Context) ([]int64, error) {
 	for _, r := range latest {
 		ids = append(ids, r.ID)
 	}
-	if err != nil || f.After == 0 {
+	isRaw := len(s.found.Events) > 0 // the rest costs time for each customer, also of raw usage
+	if err != nil || f.After == 0 || isRaw {
 		return ids, err
 	}
 

@@ -168,7 +168,7 @@ func (a *App) exitCode(err error) int {
 // notCommands says what to do instead, for tasks that people take for commands.
 var notCommands = map[string]string{
 	"upgrade": ". To upgrade, run the new program's weir doctor, which lists your steps: see docs/upgrading.md",
-	"refund":  ". To take usage back, record a correction: see docs/guide/6-fixing.md#a-quantity-was-wrong",
+	"refund":  ". To refund one event, run weir usage correct --event ID: see docs/guide/6-fixing.md#refund-one-event",
 }
 
 // unknownCommand refuses arguments to a command that only has subcommands.

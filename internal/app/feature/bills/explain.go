@@ -25,11 +25,14 @@ func explainCommand() *kit.Command {
 	var at, hour string
 	var days, hours, items, csv, allColumns bool
 	c := &kit.Command{
-		Use:   "explain TENANT|CUSTOMER|INVOICE",
+		Use:   "explain TENANT|CUSTOMER|INVOICE|EVENT",
 		Short: "Explain what a customer is billed, and why",
 		Long: `Show, for each meter, what a customer has used in a billing period, what the provider has
 accepted of it, and what the invoice says. Each difference between them is named. It covers all
 databases, and asks the provider nothing. Times are UTC.
+
+For the event_id of raw usage, or the subject_ref or identifier of an outbox row, it says on which
+invoice that event is, and how to refund it.
 
 With --items --csv, it exports the events of the invoice or period as a file that can go to the
 customer: time, reference, meter, dimensions and quantity. For each meter, the quantities add up to
@@ -41,6 +44,7 @@ is known without them, to standard error.
 The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a database couldn't be read.`,
 		Example: `  weir explain in_1QxK
   weir explain in_1QxK --items --csv > events.csv
+  weir explain req-7f3a
   weir explain acme --at 2026-03-15 --days
   weir explain acme --meter tokens --hour 2026-03-15T14 --rows`,
 		Args: cobra.ExactArgs(1),
@@ -73,6 +77,9 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 			}
 			q.Summarize = !items && q.Skip == 0 && !csv && !a.JSON
 			r, err := explainAfterOutline(ctx, a.Stderr, all, q)
+			if errors.Is(err, explain.ErrNotFound) {
+				return explainEvent(ctx, a, all, q.Name, csv)
+			}
 			if err != nil {
 				return err
 			}

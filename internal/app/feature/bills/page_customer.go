@@ -175,7 +175,7 @@ func (c *site) eventsFile(r *http.Request) (*web.View, error) {
 	})
 }
 
-// search leads to the page of a customer, a tenant or an invoice, or else to the items. A number may be both.
+// search leads to the page of a customer, a tenant, an invoice or an event, or else to the items. A number may be both.
 func (c *site) search(r *http.Request) (*web.View, error) {
 	name := strings.TrimSpace(r.URL.Query().Get("q"))
 	items := &web.View{Redirect: c.Link("/items", "q", name)}
@@ -184,7 +184,7 @@ func (c *site) search(r *http.Request) (*web.View, error) {
 	}
 	v, err := c.customer(r)
 	if err == nil && v.Status == http.StatusNotFound || err != nil && c.Read == nil { // that page names the databases that fail
-		return items, nil
+		return c.eventOrItems(r, name), nil
 	}
 	if _, notNumber := strconv.ParseUint(name, 10, 63); notNumber == nil {
 		if err != nil {

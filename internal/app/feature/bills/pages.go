@@ -26,6 +26,7 @@ func pages(s *web.Site, _ kit.Features) []web.Route {
 		{Pattern: "/customer.json", Read: c.customerFile, Parameters: customerParameters, Scope: web.Everywhere},
 		{Pattern: "/events.csv", Read: c.eventsFile, Parameters: []string{"q", "at", "meter", "lane", "all_columns"},
 			Scope: web.Everywhere},
+		{Pattern: "/event", Menu: "Customers", Template: "event", Read: c.event, Parameters: []string{"q"}, Scope: web.Everywhere},
 		{Pattern: "/search", Menu: "Customers", Template: "customer", Read: c.search,
 			Parameters: []string{"q"}, Scope: web.Everywhere},
 		{Pattern: "/reconcile", Menu: "Reconcile", Key: "r", Rank: 70, Billing: true, Template: "reconcile", Read: c.reconcile,

@@ -3,10 +3,13 @@ package items
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/event"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/action"
@@ -26,9 +29,10 @@ func listCommand() *kit.Command {
 		Short: "Find, watch or export items, newest first",
 		Long: `List the items that match all filters, newest first. Repeat a filter for several values.
 
-To find an event, also a delivered one, use --subject, --subject-contains or --order-key, or
+To find an outbox row, also a delivered one, use --subject, --subject-contains or --order-key, or
 --payload-has if your id is only in the payload. In a large table, add --since and --until: the
-search then reads only the items of that time.
+search then reads only the items of that time. Items have only the sums of raw usage: weir explain
+finds one of its events by the event_id.
 weir show has an item's attempts, and what the destination has answered.
 
 --json prints one page, with a line for each item. --format exports all pages.
@@ -70,7 +74,7 @@ prints a line for each new or changed item. Changes that don't last until the ne
 			if err != nil {
 				return err
 			}
-			printPage(a, page, f)
+			printPage(ctx, a, page, f)
 			for _, note := range a.DB.TableNotes(ctx) {
 				a.Stderr.Say("%s", note)
 			}
@@ -120,7 +124,16 @@ func (l *listing) resolve(a *kit.App) (int, error) {
 	return l.limit, kit.AtLeast1("--limit", l.limit)
 }
 
-func printPage(a *kit.App, p *admin.Page, f inspect.Filter) {
+// otherSearches says where else an id may be, which no item has as its subject or key.
+func otherSearches(ctx context.Context, a *kit.App, f inspect.Filter) string {
+	ids := slices.Concat(f.Subjects, f.SubjectParts)
+	if len(ids) == 0 || !event.HasIDs(ctx, a.DB) {
+		return " If your id is only in the payload, search with --payload-has key=value."
+	}
+	return " Raw usage isn't listed here: to find an event by its event_id, run weir explain " + sanitize.Argument(ids[0]) + "."
+}
+
+func printPage(ctx context.Context, a *kit.App, p *admin.Page, f inspect.Filter) {
 	PrintItems(a, p.Items)
 	next := fmt.Sprint("--before ", p.Next)
 	if f.OldestFirst {
@@ -130,7 +143,7 @@ func printPage(a *kit.App, p *admin.Page, f inspect.Filter) {
 	case p.Searched > 0:
 		a.Stderr.Say("Looked through the payloads of %d items. To go on, add %s.", p.Searched, next)
 	case len(p.Items) == 0 && len(f.Subjects)+len(f.SubjectParts)+len(f.OrderKeys) > 0:
-		a.Stderr.Say("No items match. If your id is only in the payload, search with --payload-has key=value.")
+		a.Stderr.Say("No items match.%s", otherSearches(ctx, a, f))
 	case len(p.Items) == 0:
 		a.Stderr.Say("No items match.")
 	case p.Next != 0:

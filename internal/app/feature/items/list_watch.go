@@ -39,9 +39,9 @@ func watchItems(ctx context.Context, a *kit.App, f inspect.Filter, format string
 			}
 		case a.Terminal:
 			a.Stdout.Say("\x1b[H\x1b[2JAs of %s UTC. Ctrl-C ends it.\n", time.Now().UTC().Format(time.TimeOnly))
-			printPage(a, page, f)
+			printPage(ctx, a, page, f)
 		case first:
-			printPage(a, page, f)
+			printPage(ctx, a, page, f)
 		default:
 			PrintItems(a, changed)
 		}

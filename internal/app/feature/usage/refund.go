@@ -83,9 +83,9 @@ func chooseEvent(ctx context.Context, a *kit.App, q event.Query) (_ *event.Event
 	case len(found.Events) > 0:
 		return nil, nil, fmt.Errorf("no event has the id %s, but some ids begin with it. Refund each by itself:%s", name, choices(found.Events))
 	case q.Tenant != "" || q.Source != nil:
-		return nil, nil, fmt.Errorf("weir finds no event %s with that --tenant or --source. %s", name, event.Plain(found.WhyNone()...))
+		return nil, nil, fmt.Errorf("weir finds no event %s with that --tenant or --source.%s", name, found.Advice())
 	}
-	return nil, nil, fmt.Errorf("weir finds no event %s. %s", name, event.Plain(found.WhyNone()...))
+	return nil, nil, fmt.Errorf("weir finds no event %s.%s", name, found.Advice())
 }
 
 // choices lists events, each with the command that selects it.
