@@ -49,7 +49,7 @@ func TestRawEventIsFoundHoweverItWasRecorded(t *testing.T) {
 	c.run(refundOf("7f3a")...).wants(exitFailed, "Refund each by itself", "--event 7f3a/output")
 	c.run("list", "--subject-contains", "7f3a").wants(exitOK, "weir explain 7f3a").omits("--payload-has")
 
-	db.Exec(t, `TRUNCATE weir.usage`)
+	db.Exec(t, `SET LOCAL session_replication_role = replica; TRUNCATE weir.usage`)
 	c.run("explain", "req-0").wants(exitFailed, "doesn't have the event's row", "usage.keep")
 }
 

@@ -38,7 +38,7 @@ func inBothWays(t *testing.T, test func(d *invoicedDay, record recorder, correct
 // newRefundDay has the subscribers a and b. Raw usage counts as recorded at the day's beginning, like the sandbox's clock.
 func newRefundDay(t *testing.T) *invoicedDay {
 	d := newInvoicedDay(t, sandbox.Readings{})
-	d.configure("usage: {meters: {tokens: {dimensions: [model], carry_forward: true}}}")
+	d.configure("usage: {meters: {tokens: {dimensions: [model], carry_forward: true, write_off_up_to: 10}}}")
 	d.subscribe(0, "a", "flexible", "tokens")
 	d.subscribe(0, "b", "flexible", "tokens")
 	d.db.Exec(t, `ALTER TABLE weir.usage ALTER inserted_at SET DEFAULT '`+d.zero.Format(time.RFC3339)+`'`)
@@ -102,6 +102,7 @@ func TestOperatorRefundsOneEventOnce(t *testing.T) {
 
 		d.workAt(28 * time.Hour)
 		d.run("usage", "audit").wants(exitOK)
+		d.run("explain", "cus_a", "--items", "--csv").wants(exitOK, ",req-1,tokens,model=large,-250")
 		if got := d.invoicedInAll(); got["cus_a"] != 250 || got["cus_b"] != 250 {
 			d.t.Errorf("want 250 tokens on each customer's invoices, got %v", got)
 		}
@@ -149,7 +150,7 @@ func TestRefundForACustomerWhoHasLeftIsPaidBack(t *testing.T) {
 	d.sendEarly()
 	d.ask(20*time.Hour, http.MethodDelete, "/v1/subscriptions/"+sub.ID+"?invoice_now=true", "")
 	d.compareNow()
-	d.yes(refundOf("req-1")...).wants(exitOK, "No later invoice of cus_c can take the refund")
+	d.yes(refundOf("req-1")...).wants(exitOK, "you pay the 250 tokens back in Stripe")
 	d.work()
 	d.compareNow()
 	d.run("invoices", "late").wants(exitFindings, "cus_c", "250")

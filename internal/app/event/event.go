@@ -48,6 +48,7 @@ type Event struct {
 	reached  *time.Time // the provider can't have got it earlier; nil if it wasn't sent
 	isSum    bool       // its meter at the provider is known to add up values
 	stays    bool       // no later invoice can take a refund
+	mayStay  bool       // weir has signs of that
 	end      time.Time  // of its billing period
 	warnings []string   // about a refund
 }

@@ -50,14 +50,21 @@ func (e *Event) findInvoice(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.stays = p.Stays
+	now := time.Now()
 	if line.Invoice != "" {
 		e.standOn(line)
 	} else {
-		e.standBefore(p, time.Now())
+		e.standBefore(p, now)
 	}
-	e.judgeAge(provider, time.Now())
-	return nil
+	e.judgeAge(provider, now)
+	if e.Standing == Open {
+		return nil
+	}
+	used.At = now
+	next, err := e.db.Prospect(ctx, used)
+	e.stays = p.Stays || next.Unsubscribed
+	e.mayStay = next.Gap != nil || !next.Cut.IsZero()
+	return err
 }
 
 // standOn words the standing of an event whose period has a final invoice.
@@ -135,17 +142,24 @@ func (e *Event) Outlook() string {
 // credit says what becomes of a refund that has missed its invoice.
 func (e *Event) credit(amount string) string {
 	const where = "`weir invoices late` and the console's queue"
-	provider := e.db.Settings.Provider(e.account.Lane)
+	lane, meter := e.account.Lane, e.account.Meter
+	provider := e.db.Settings.Provider(lane)
+	_, hasLimit := lanes.WriteOffLimits(e.db.Settings, lane)[meter]
+	byPolicy := hasLimit && slices.Contains(lanes.CarriedForward(e.db.Settings, lane), meter)
 	switch {
 	case e.stays:
 		return fmt.Sprintf("No later invoice of %s can take the refund, so you pay the %s back in %s. After the next comparison of "+
 			"invoices, %s show the amount.", e.Who(), amount, provider, where)
-	case slices.Contains(lanes.CarriedForward(e.db.Settings, e.account.Lane), e.account.Meter):
-		return fmt.Sprintf("Relays credit the %s on the next invoice of %s. If that invoice can't take it all, %s ask you to pay the "+
+	case e.mayStay:
+		return fmt.Sprintf("The subscription of %s may have ended. If it has, you pay the %s back in %s, and otherwise the next invoice "+
+			"can take them. After the next comparison of invoices, %s show what is left to do.", e.Who(), amount, provider, where)
+	case byPolicy:
+		return fmt.Sprintf("Relays credit the %s on the next invoice of %s. If no invoice can take it all, %s ask you to pay the "+
 			"rest back in %s.", amount, e.Who(), where, provider)
 	}
-	return fmt.Sprintf("The refund waits for your choice, since the meter has no `carry_forward`. After the next comparison of invoices, "+
-		"%s offer to credit the %s on the next invoice of %s, or to record that you have paid them back in %s.", where, amount, e.Who(), provider)
+	return fmt.Sprintf("The refund waits for your choice, since the meter lacks `carry_forward` or `write_off_up_to`. After the next "+
+		"comparison of invoices, %s offer to credit the %s on the next invoice of %s, or to record that you have paid them back in %s.",
+		where, amount, e.Who(), provider)
 }
 
 func lowerFirst(sentence string) string { return strings.ToLower(sentence[:1]) + sentence[1:] }
