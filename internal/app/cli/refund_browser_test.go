@@ -40,10 +40,10 @@ func refundsInTheConsole(t *testing.T, chromium *browser.Browser, width int64, r
 	relay := d.as("relay")
 	token := strings.Repeat("refund", 6)
 	relay.env = append(relay.env, "WEIR_HTTP_CONSOLE_LISTEN="+address, "WEIR_HTTP_CONSOLE_USERS=ada operate "+token,
-		"WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m", "WEIR_REPLICATION_ENABLED=false")
+		"WEIR_HTTP_CONSOLE_QUERY_TIMEOUT=1m", "WEIR_REPLICATION_ENABLED=false", "WEIR_HTTP_LISTEN=off")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	_, done := relay.runBeside(ctx)
+	log, done := relay.runBeside(ctx)
 	shows := func(name string, texts ...string) {
 		t.Helper()
 		p.Wait(texts...)
@@ -57,10 +57,10 @@ func refundsInTheConsole(t *testing.T, chromium *browser.Browser, width int64, r
 	}
 	pgtest.Eventually(t, time.Minute, func() error {
 		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			err = conn.Close()
+		if err != nil {
+			return fmt.Errorf("%w; the relay's log:\n%s", err, log)
 		}
-		return err
+		return conn.Close()
 	})
 	p.Look(width, "light")
 	p.Open("http://" + address + "/event?q=nobody")

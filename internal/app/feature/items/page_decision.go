@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/event"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
@@ -131,8 +132,8 @@ func (c *site) confirmedBefore(ctx context.Context, token string) string {
 
 // backToButton answers a GET of an address that only takes forms, as after signing in again.
 func (c *site) backToButton(r *http.Request) (*web.View, error) {
-	if r.URL.Query().Get("from") == "controls" {
-		return &web.View{Redirect: c.Link("/controls")}, nil
+	if from := r.URL.Query().Get("from"); from == "controls" || from == "event" {
+		return &web.View{Redirect: c.Link("/" + from)}, nil
 	}
 	return &web.View{Redirect: c.Link("/queue")}, nil
 }
@@ -153,6 +154,10 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 	}
 	if key == correctItems.Key() {
 		p.Answer = correctItems
+	}
+	if key == event.Button.Key() {
+		p.Answer = event.Button
+		p.From = "Event"
 	}
 	if p.Answer == nil {
 		return nil, web.BadRequest("The console has no action %q.", key)
