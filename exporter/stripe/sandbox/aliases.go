@@ -65,7 +65,7 @@ type Readings = invoicing.Readings
 type Scope = metering.Scope
 
 // Entry describes an Identifier in one Scope: how often it was Received and Billed, and the Meter, Customer, Value,
-// Timestamp and Route of its newest accepted event.
+// Timestamp, Dimensions and Route of its newest accepted event.
 type Entry = metering.Entry
 
 // Route is the way by which an event has come.

@@ -30,6 +30,9 @@ type Entry struct {
 	Value     string    `json:"value,omitempty"`
 	Timestamp time.Time `json:"timestamp,omitzero"`
 
+	// Dimensions are the other keys of that event's payload, with their values; nil if it has none.
+	Dimensions map[string]string `json:"dimensions,omitempty"`
+
 	// Route is that of the newest accepted event; "" if there is none.
 	Route Route `json:"route,omitempty"`
 
@@ -118,6 +121,12 @@ func (w *World) entry(head *Event) Entry {
 	out := Entry{Scope: w.Scope, Identifier: head.identifier, Cancelled: head.cancelled}
 	if head.rare != nil {
 		out.Rejected = head.rare.rejected
+		for _, f := range head.rare.extra {
+			if out.Dimensions == nil {
+				out.Dimensions = map[string]string{}
+			}
+			out.Dimensions[f.Key] = f.Value
+		}
 	}
 	if head.series != nil {
 		out.Meter, out.Customer = head.series.meter.EventName, head.series.customer
