@@ -28,7 +28,8 @@ WITH seen AS MATERIALIZED (
      ORDER BY s.id
 ), `
 
-// requeueSQL records whether the person has accepted the risk of repeating a removed item: see weir.repeat_reason().
+// requeueSQL records whether the person has accepted the risk of repeating a removed item: see weir.repeat_reason(). It
+// also records whether the person has approved a value above the meter's max_value: see package maxvalue.
 const requeueSQL = seenSQL + `changed AS (
     UPDATE weir.deliveries d
        SET state = 'pending',
@@ -46,7 +47,9 @@ const requeueSQL = seenSQL + `changed AS (
     RETURNING d.id, (SELECT quarantine_reason FROM weir.deliveries WHERE id = d.id) AS former_reason
 )
 INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason, basis)
-SELECT $4, 'requeue', id, 'quarantined', 'pending', $5, CASE former_reason WHEN 'removed' THEN 'risk' END FROM changed
+SELECT $4, 'requeue', id, 'quarantined', 'pending', $5,
+       CASE former_reason WHEN 'removed' THEN 'risk' WHEN 'max_value' THEN 'max_value' END
+  FROM changed
 RETURNING item_id`
 
 // Requeue makes a quarantined item due, after a person has fixed the cause (T9). mappingVersion is the item's version

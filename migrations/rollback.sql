@@ -6,11 +6,16 @@ BEGIN
         RAISE EXCEPTION 'old events wait for your decision, and the previous release can''t bill them: '
                         'bill or dismiss them with weir usage settle --why forgotten, and try again'
             USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'max_value') THEN
+        RAISE EXCEPTION 'events that exceed max_value wait for your decision, and the previous release can''t bill them: '
+                        'bill or dismiss them with weir usage settle --why max_value, and try again'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 END
 $$;
 COMMIT;
 
+DROP INDEX CONCURRENTLY IF EXISTS weir.waiting_usage_large_idx;
 DROP INDEX CONCURRENTLY IF EXISTS weir.outbox_repeat_key;
 CREATE UNIQUE INDEX CONCURRENTLY outbox_repeat_key ON weir.outbox (COALESCE("left"("substring"((payload ->> 'timestamp') COLLATE "C",
         '^[-0-9T:]+'), 19), "left"(subject_ref, 48)), substr(sha256(identity || decode(replace( CASE
@@ -115,11 +120,19 @@ BEGIN
     IF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'forgotten') THEN
         RAISE EXCEPTION 'an old event has just arrived: run weir usage settle --why forgotten, and try again'
             USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF EXISTS (SELECT FROM weir.waiting_usage WHERE reason = 'max_value') THEN
+        RAISE EXCEPTION 'an event has just exceeded max_value: run weir usage settle --why max_value, and try again'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 END
 $$;
 
-ALTER TABLE weir.usage_partitions DROP COLUMN nulls;
+-- A large event that was billed is in its window, and one that was dismissed in weir.written_off_strays. An item that
+-- exceeds max_value stays quarantined.
+DELETE FROM weir.waiting_usage WHERE reason IN ('max_value_billed', 'max_value_dismissed');
+ALTER TABLE weir.meters DROP COLUMN max_value;
+
+ALTER TABLE weir.usage_partitions DROP COLUMN nulls, DROP COLUMN odd_keys;
 ALTER TABLE weir.packs DROP COLUMN digests;
 ALTER TABLE weir.packed_identities DROP COLUMN version;
 

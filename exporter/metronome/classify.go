@@ -42,6 +42,6 @@ func (e *Exporter) Codes() []string {
 	return rules.Codes(
 		"account_mismatch", "attribution_unresolved", "cancel_unsupported", "dimensions_invalid", "invalid_value", wrongFormula, "mode_mismatch",
 		"no_customer", "no_meter", "no_timestamp", "no_value", "original_ineligible", "original_unchecked", "payload_invalid", "timestamp_window",
-		"two_subscriptions",
+		"two_subscriptions", "max_value", "max_value_unread",
 	)
 }

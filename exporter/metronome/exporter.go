@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
+	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/metronome/api"
 	"github.com/weir-relay/weir/internal/delivery/metronome/environment"
 	"github.com/weir-relay/weir/machine"
@@ -28,6 +29,8 @@ type Exporter struct {
 	settings  Settings
 	transport *transmit.Pool
 	doubled   doubled.Test // see Holding
+
+	limit func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome // see Limiting
 }
 
 var _ interface {
@@ -69,6 +72,14 @@ func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool
 	return &holding
 }
 
+// Limiting returns an Exporter that asks hold about each event's meter and value, from several goroutines. If hold returns
+// an outcome, the item gets that outcome instead of being sent. It shares e's connections.
+func (e *Exporter) Limiting(hold func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome) *Exporter {
+	limiting := *e
+	limiting.limit = hold
+	return &limiting
+}
+
 // Limits implements exporter.Exporter.
 func (e *Exporter) Limits() exporter.Limits {
 	return exporter.Limits{Concurrency: e.settings.Concurrency, Batch: batch, Timeout: e.settings.Timeout}
@@ -101,6 +112,12 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 	windows := map[string]*payload.Problem{}
 	for i := range items {
 		v, p := environment.Of(e).Prepare(admitting, &items[i], windows)
+		if e.limit != nil { // before a problem with its time: relays may carry an item forward that is too old to send
+			if held := e.limit(admitting, &items[i], v.EventType, v.Properties["value"]); held != nil {
+				outcomes[i] = *held
+				continue
+			}
+		}
 		if p != nil {
 			outcomes[i] = exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
 			continue
@@ -116,8 +133,9 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 		outcomes[places[k]] = o
 	}
 	for i, o := range outcomes {
-		// Both say that the item isn't billed, and a person who then replaces it would bill it twice.
-		if (o.Kind == exporter.Rejected || o.Kind == exporter.Quarantined) && !items[i].FirstAttempt {
+		// Both say that the item isn't billed, and a person who then replaces it would bill it twice. An item above
+		// max_value stays quarantined, since only its requeue lets it pass.
+		if (o.Kind == exporter.Rejected || o.Kind == exporter.Quarantined) && !items[i].FirstAttempt && o.Code != maxvalue.Exceeded {
 			outcomes[i].Kind = exporter.Uncertain
 			outcomes[i].Detail = sanitize.Answer("Metronome may have taken an earlier attempt; this one: " + o.Detail)
 		}

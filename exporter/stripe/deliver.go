@@ -83,6 +83,11 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	if ev.Cancel != nil {
 		return ev, e.admitCancel(ctx, item, ev.Cancel, ev.Vouched)
 	}
+	if e.limit != nil { // before the timestamp: relays may carry an item forward that is too old to send
+		if held := e.limit(ctx, item, ev.Meter, ev.Value); held != nil {
+			return nil, held
+		}
+	}
 	if held := checkTimestamp(time.Unix(ev.Timestamp, 0), item.ClaimedAt); held != nil && !e.sendsAnyway(item, held) {
 		return nil, held
 	}

@@ -54,7 +54,7 @@
 //   - the mapping: feature_unmapped, mapping_changed, feature_buffered, period_buffered;
 //   - the lane's key: mode_mismatch, account_mismatch;
 //   - the meter: meter_unknown, meter_inactive, meter_preaggregated, meter_keys, meter_formula, meter_counts,
-//     dimension_limit.
+//     dimension_limit, max_value.
 //
 // Stripe's refusals add customer_not_found, original_not_found, and Stripe's own codes.
 //

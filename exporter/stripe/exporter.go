@@ -1,6 +1,7 @@
 package stripe
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -43,6 +44,8 @@ type Exporter struct {
 
 	doubled func(customer, meter string, at time.Time) bool // see Holding
 	order   *levelOrder                                     // see InOrder
+
+	limit func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome // see Limiting
 }
 
 // What weir's own program and a relay take from an exporter besides delivery. Embedded under these names, neither is

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
@@ -41,9 +42,10 @@ func quarantine(p *payload.Problem) *exporter.Outcome {
 }
 
 // guardEarlier makes a refusal uncertain if Stripe may have taken an earlier attempt: quarantined and rejected both
-// mean that the item isn't billed, and a person who requeues it days later would bill it twice.
+// mean that the item isn't billed, and a person who requeues it days later would bill it twice. An item above max_value
+// stays quarantined, since only its requeue lets it pass.
 func guardEarlier(item *machine.Item, o exporter.Outcome) exporter.Outcome {
-	if item.FirstAttempt || o.Kind != exporter.Quarantined && o.Kind != exporter.Rejected {
+	if item.FirstAttempt || o.Code == maxvalue.Exceeded || o.Kind != exporter.Quarantined && o.Kind != exporter.Rejected {
 		return o
 	}
 	o.Kind = exporter.Uncertain
@@ -77,9 +79,9 @@ var codes = []string{
 	"invalid_value", "livemode_mismatch", "mapping_changed", "meter_counts", "meter_formula", "meter_inactive", "meter_keys",
 	"meter_preaggregated", "meter_unknown",
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
-	"payload_invalid", "period_buffered", "timestamp_window",
+	"payload_invalid", "period_buffered", "timestamp_window", maxvalue.Exceeded,
 	// Waiting, or not sent again.
-	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", codeUnvouched,
+	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", codeUnvouched, maxvalue.Unread,
 	onpurpose.OriginalOpen, onpurpose.OriginalUncertain, onpurpose.EarlierLevel, onpurpose.DatedAhead, onpurpose.TwoSubscriptions,
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",

@@ -12,7 +12,15 @@ COMMIT;
 DROP INDEX CONCURRENTLY IF EXISTS weir.packed_identities_newest_idx;
 CREATE INDEX CONCURRENTLY packed_identities_newest_idx ON weir.packed_identities (node, version DESC);
 
-ALTER TABLE weir.usage_partitions ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL DEFAULT '{}';
+ALTER TABLE weir.meters ADD COLUMN IF NOT EXISTS max_value numeric;
+COMMIT;
+DROP INDEX CONCURRENTLY IF EXISTS weir.waiting_usage_large_idx;
+CREATE INDEX CONCURRENTLY waiting_usage_large_idx ON weir.waiting_usage (reason)
+        WHERE reason = ANY (ARRAY['max_value', 'max_value_billed', 'max_value_dismissed']);
+
+ALTER TABLE weir.usage_partitions
+    ADD COLUMN IF NOT EXISTS nulls jsonb NOT NULL DEFAULT '{}',
+    ADD COLUMN IF NOT EXISTS odd_keys jsonb NOT NULL DEFAULT '[]';
 
 -- weir:before-objects
 

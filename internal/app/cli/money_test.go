@@ -98,6 +98,9 @@ var holdsOfUsage = []hold{
 		after: commits(`UPDATE weir.usage_memory SET since = now() - interval '2 hours'`,
 			`SELECT weir.record_usage(tenant_key, meter, 17, 'late', at) FROM weir.usage WHERE tenant_key = 'cus_$name'`),
 		amount: "17", button: "bill", invoiced: 21},
+	{code: "usage.max_value", name: "enormous",
+		after:  commits(`INSERT INTO weir.usage (tenant_key, meter, value) VALUES ('cus_$name', 'tokens', 4), ('cus_$name', 'tokens', 950)`),
+		amount: "950", button: "bill", invoiced: 954},
 	{code: "usage.drift", name: "changed",
 		before: func(d *invoicedDay, name string) {
 			d.db.Exec(d.t, `CREATE TABLE calls (id int PRIMARY KEY, tenant_key text, meter text, value int, at timestamptz)`)
@@ -202,7 +205,7 @@ func TestHeldMoneyIsShownOnceAndBilledOnce(t *testing.T) {
 	pgtest.Long(t)
 	t.Run("usage", func(t *testing.T) {
 		d := newFirstDay(t, "")
-		d.begin(holdsOfUsage, "meters: {tokens: {}, seats: {}, words: {customers: table}}")
+		d.begin(holdsOfUsage, "meters: {tokens: {max_value: 900}, seats: {}, words: {customers: table}}")
 		d.run("run", "--once", "--flush")
 		d.take(holdsOfUsage, func(h hold) step { return h.after })
 		d.run("run", "--once", "--flush")

@@ -52,7 +52,7 @@ var (
 	// needsUsage are used to count raw usage.
 	needsUsage = slices.Concat(
 		grants("SELECT", "usage", "customers", "past_windows", "usage_partitions", "handovers", "weighted_meters",
-			"thresholds", "two_ways"),
+			"thresholds", "two_ways", "large_events"),
 		grants("INSERT", "outbox", "periods", "crossings"),
 		grants("SELECT, INSERT", "cutovers"),
 		grants("SELECT, UPDATE", "cursors", "gauges"),
@@ -62,11 +62,12 @@ var (
 		grants("SELECT, INSERT, UPDATE, DELETE", "windows", "strays", "levels", "accruals", "edges"),
 		grants("EXECUTE", "extend_usage", "trim_usage", "trim_windows", "adopt_usage", "identity", "flaw", "period",
 			"series", "address", "period_total", "uncounted_usage", "cutover", "waiting_changes", "same_account", "same_meter",
-			"notice_two_ways", "doubted_transactions", "window_hours"),
+			"notice_two_ways", "doubted_transactions", "window_hours", "hold_large_events"),
 		[]grant{
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "rows"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "value"},
 			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "nulls"},
+			{Privilege: "UPDATE", Object: "weir.usage_partitions", Column: "odd_keys"},
 		},
 	)
 	// commandNeeds are used only by single commands. A relay's role need not have them.

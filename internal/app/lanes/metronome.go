@@ -32,7 +32,9 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 	b := Billing{
 		Exporter: e,
 		Records:  frommetronome.Of(e),
-		On:       func(_ machine.DB, holds *periods.Holds) exporter.Exporter { return e.Holding(holds.Of(lane)) },
+		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
+			return e.Holding(holds.Of(lane)).Limiting(maxValues(c, lane, db).Hold)
+		},
 		FindCustomer: func(ctx context.Context, id string) (Presence, error) {
 			return presenceOf(env.Records().HasCustomer(ctx, id)) // events count once a customer gets their alias
 		},

@@ -40,7 +40,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		On: func(db machine.DB, holds *periods.Holds) exporter.Exporter {
 			connection.Of(e).Account.AddHistory(ledger.Part{DB: db, Lane: lane, Records: connection.Of(e).Records}.HasAmounts)
 			on := e.On(machine.NewStore(db, c.Policy), &count.Aggregates{DB: db}, &account.Combinations{DB: db})
-			return on.Holding(holds.Of(lane)).InOrder(db).Sender()
+			return on.Holding(holds.Of(lane)).Limiting(maxValues(c, lane, db).Hold).InOrder(db).Sender()
 		},
 		Lookup: func(db machine.DB) Lookup {
 			return &stripeLookup{Exporter: e, windows: &count.Aggregates{DB: db}, customers: map[string]bool{}}

@@ -29,7 +29,8 @@ var waitingPlaces = []waitingPlace{
 	{Rows: `weir.accruals WHERE next_at IS NOT NULL`, What: "series of levels that still accrue", Fix: "record the level 0 for them, and flush their tenants"},
 	{Rows: `weir.staged_rows`, What: "rows of subscriptions that are in no item", Fix: "weir subscriptions says why"},
 	{Rows: `weir.waiting_usage WHERE reason = 'forgotten'`, What: "old events that may be repeats", Fix: "bill or dismiss them, as weir queue shows"},
-	{Rows: `weir.waiting_usage WHERE reason NOT IN ('posted', 'moving', 'forgotten')`, What: "changes of followed tables that are unbilled", Fix: "weir doctor says why"},
+	{Rows: `weir.waiting_usage WHERE reason = 'max_value'`, What: "events that exceed max_value", Fix: "bill or dismiss them, as weir queue shows"},
+	{Rows: `weir.waiting_usage WHERE reason NOT IN ('posted', 'moving') AND source <> ''`, What: "changes of followed tables that are unbilled", Fix: "weir doctor says why"},
 	{Rows: `weir.escaped_rows`, What: "changed or deleted rows that weir may have missed", Fix: "bill or dismiss them, as docs/relay/tables.md shows"},
 }
 

@@ -66,6 +66,9 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 		if m.ExpireAfter > 0 {
 			rows[len(rows)-1]["expire_after"] = store.Seconds(m.ExpireAfter)
 		}
+		if m.MaxValue != "" {
+			rows[len(rows)-1]["max_value"] = m.MaxValue
+		}
 		if m.Shadow {
 			rows[len(rows)-1]["shadow"] = true
 		}
@@ -84,7 +87,7 @@ func Describe(meters map[string]Meter, lanes map[string]Address) json.RawMessage
 const planSQL = `(
        meter text, aggregate text, width interval, every interval, grace interval, dimensions text[], max_series int, exporter text,
        account text, mode text, mapping_version text, payload jsonb, needs_customer bool, shadow bool, unit interval,
-       expire_after interval, early_every interval, repeat bool, keeps_repeat bool)`
+       expire_after interval, early_every interval, repeat bool, keeps_repeat bool, max_value numeric)`
 
 // settings returns the SQL of a row's settings, as people call them. Equal objects are equal settings.
 func settings(row string) string {
@@ -93,7 +96,8 @@ func settings(row string) string {
            'grace', make_interval(secs => extract(epoch FROM m.grace)),
            'unit', make_interval(secs => extract(epoch FROM m.unit)),
            'expire_after', make_interval(secs => extract(epoch FROM m.expire_after)),
-           'dimensions', m.dimensions, 'max_series', m.max_series, 'lane', m.exporter, 'account', m.account, 'mode', m.mode,
+           'dimensions', m.dimensions, 'max_series', m.max_series, 'max_value', trim_scale(m.max_value),
+           'lane', m.exporter, 'account', m.account, 'mode', m.mode,
            'mapping', m.mapping_version, 'payload', m.payload, 'customers', CASE WHEN m.needs_customer THEN 'table' ELSE 'tenant' END)`, "m.", row+".")
 }
 
@@ -104,7 +108,7 @@ var configureSQL = `
 WITH latest AS (` + store.LatestSQL + `
 )
 INSERT INTO weir.meters AS m (meter, valid_from, aggregate, width, every, grace, dimensions, max_series, exporter, account, mode,
-                              mapping_version, payload, needs_customer, unit, expire_after, early_every, repeat)
+                              mapping_version, payload, needs_customer, unit, expire_after, early_every, repeat, max_value)
 SELECT g.meter,
        CASE WHEN n.meter IS NULL THEN '-infinity'
             WHEN n.valid_from > now()
@@ -113,7 +117,8 @@ SELECT g.meter,
                  (g.aggregate, g.width, g.dimensions, g.unit, g.expire_after) THEN n.valid_from
             ELSE date_bin('1 hour', now(), '2000-01-01Z') + interval '1 hour' END,
        g.aggregate, g.width, g.every, g.grace, g.dimensions, g.max_series, g.exporter, g.account, g.mode, g.mapping_version, g.payload,
-       g.needs_customer, g.unit, g.expire_after, g.early_every, CASE WHEN g.keeps_repeat THEN n.repeat ELSE g.repeat END IS TRUE
+       g.needs_customer, g.unit, g.expire_after, g.early_every, CASE WHEN g.keeps_repeat THEN n.repeat ELSE g.repeat END IS TRUE,
+       g.max_value
   FROM jsonb_to_recordset($1::text::jsonb) AS g ` + planSQL + `
   LEFT JOIN latest n ON n.meter = g.meter
  WHERE n.meter IS NULL
@@ -125,10 +130,10 @@ SELECT g.meter,
                     WHERE o.meter = g.meter AND ` + settings("o") + ` = ` + settings("n") + `)
     ON CONFLICT (meter, valid_from) DO UPDATE
    SET (aggregate, width, every, grace, dimensions, max_series, exporter, account, mode, mapping_version, payload, needs_customer, unit,
-        expire_after, early_every, ended_at)
+        expire_after, early_every, max_value, ended_at)
      = (excluded.aggregate, excluded.width, excluded.every, excluded.grace, excluded.dimensions, excluded.max_series, excluded.exporter,
         excluded.account, excluded.mode, excluded.mapping_version, excluded.payload, excluded.needs_customer, excluded.unit,
-        excluded.expire_after, excluded.early_every, NULL)`
+        excluded.expire_after, excluded.early_every, excluded.max_value, NULL)`
 
 // returningSQL has all series of the ended meters among $1 computed again, since the levels that were recorded after
 // the end will count.

@@ -153,6 +153,9 @@ func (in Inspector) checkUsage(ctx context.Context, cases *problem.Found) error 
 	if err := in.addNullValues(ctx, cases); err != nil {
 		return err
 	}
+	if err := in.addMisnamedDimensions(ctx, cases); err != nil {
+		return err
+	}
 	if err := in.addHeldLevels(ctx, cases, p); err != nil {
 		return err
 	}

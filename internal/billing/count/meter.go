@@ -47,6 +47,10 @@ type Meter struct {
 	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
 	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
 	MaxSeries int `yaml:"max_series"`
+	// The largest quantity that one event can have, in either direction. A larger event waits for a person, who bills it
+	// or gives it up, while the customer's other usage goes on. It applies to outbox rows, raw usage and followed tables,
+	// but not to weir's own sums. Empty: there is no limit.
+	MaxValue string `yaml:"max_value"`
 	// Field of an HTTP event's data that holds the value, or for unique the key, as in total_tokens or $.usage.input.
 	// The dimensions are then fields of data too, and other fields are ignored. Empty: data has weir's own form.
 	ValueField string `yaml:"value_field"`
@@ -98,6 +102,9 @@ func (m Meter) SendsEarly() bool { return m.Every > 0 && m.Every < emit.EarlyBel
 
 // MayRepeat reports whether the meter's rows can be levels as well as samples.
 func (m Meter) MayRepeat() bool { return m.Aggregate == "last" || m.Aggregate == "max" }
+
+// ReadsValues reports whether the size of an event's value matters to the bill.
+func (m Meter) ReadsValues() bool { return m.Aggregate != "count" && m.Aggregate != "unique" }
 
 func (m Meter) unit() time.Duration { return cmp.Or(m.Unit, time.Hour) }
 
@@ -166,6 +173,10 @@ func (m Meter) validate() error {
 		m.Aggregate)
 	wrong.Check(m.WriteOffUpTo == "" || quantity.MatchString(m.WriteOffUpTo), "write_off_up_to",
 		"%s is no quantity: write a number such as 0, 5000 or 2.5", m.WriteOffUpTo)
+	wrong.Check(m.MaxValue == "" || quantity.MatchString(m.MaxValue) && strings.Trim(m.MaxValue, "0.") != "", "max_value",
+		"%s is no quantity above 0: write a number such as 1000000 or 2.5, or remove the line for no limit", m.MaxValue)
+	wrong.Check(m.MaxValue == "" || m.ReadsValues(), "max_value",
+		"isn't for the aggregate %s, which bills no event's value: remove it", m.Aggregate)
 	for _, condition := range m.Filter {
 		name, value, found := strings.Cut(condition, "=")
 		named := field.MatchString(strings.TrimSuffix(name, "!")) && !strings.ContainsAny(name, "<> ")

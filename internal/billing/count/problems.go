@@ -33,6 +33,8 @@ var (
 		Title: "Customers are in an unknown lane"})
 	nullValues = ofUsage.Declare(problem.Kind{Code: "usage.null_values", Severity: problem.Note,
 		Title: "Rows with the value NULL bill nothing"})
+	misnamedDimension = ofUsage.Declare(problem.Kind{Code: "usage.misnamed_dimension", Severity: problem.Warning,
+		Title: "Events lack a dimension, and have an unknown one"})
 	MeterQuestion = ofMeters.Declare(problem.Kind{Code: "meters.question", Severity: problem.Ticket, Money: true,
 		Title: "A meter's settings would bill it wrongly"})
 	MetersDiffer = ofMeters.Declare(problem.Kind{Code: "meters.differ", Severity: problem.Ticket,

@@ -35,7 +35,8 @@ const (
 
 // reasons has the advice for each kind, by its code.
 var reasons = map[string]reason{
-	oldEvents.Code: oldEventsReason,
+	oldEvents.Code:   oldEventsReason,
+	largeEvents.Code: largeEventsReason,
 	Unrecorded.Code: {
 		needsRepair: true,
 		general:     cause{advice: ownerMigrates + thenMissed},
@@ -294,8 +295,11 @@ var overdue = reason{
 }
 
 func (b Backlog) kind() *problem.Kind {
-	if b.Reason == forgotten {
+	switch b.Reason {
+	case forgotten:
 		return oldEvents
+	case MaxValue:
+		return largeEvents
 	}
 	return problem.Lookup("tables." + b.Reason)
 }
@@ -381,6 +385,9 @@ func (b Backlog) Loss() string {
 			fate = "billed"
 		}
 	}
+	if b.Reason == MaxValue {
+		return fmt.Sprintf("gives up %s for good: %s will never be %s", units.Plural(rows, "event"), usage.Words(), fate)
+	}
 	saved := "1 saved row"
 	if rows != 1 {
 		saved = units.Thousands(fmt.Sprint(rows)) + " saved rows"
@@ -410,6 +417,9 @@ func (b Backlog) Problem() problem.Case {
 	if b.OnlyFree() {
 		return b.freeProblem()
 	}
+	if len(b.Events) > 0 {
+		return b.largeEventsProblem()
+	}
 	usage := b.Usage()
 	var fixes []string
 	for _, part := range b.Decisions() {
@@ -428,12 +438,18 @@ func (b Backlog) Problem() problem.Case {
 		}
 		p.Offer(d)
 	}
+	p.Since = b.since()
+	return p
+}
+
+// since returns when the oldest of the rows was set aside, or nil.
+func (b Backlog) since() (oldest *time.Time) {
 	for _, w := range b.Waiting {
-		if w.Since != nil && (p.Since == nil || w.Since.Before(*p.Since)) {
-			p.Since = w.Since
+		if w.Since != nil && (oldest == nil || w.Since.Before(*oldest)) {
+			oldest = w.Since
 		}
 	}
-	return p
+	return oldest
 }
 
 // freeProblem returns the problem of rows that nobody pays for. It needs a person only if the meter's SQL fails, which

@@ -53,7 +53,7 @@ const overdueSQL = `
 WITH overdue AS NOT MATERIALIZED (
     SELECT *
       FROM weir.waiting_usage
-     WHERE reason NOT IN ('posted', 'moving')
+     WHERE reason NOT IN ('posted', 'moving', 'max_value_billed', 'max_value_dismissed')
        AND (reason <> 'invalid' OR data IS NULL OR usage ? 'asked' OR noted_at < now() - interval '10 min')
        AND (reason NOT IN ('late', 'pending', 'approved', 'locked') OR noted_at < now() - interval '90 min')
 ), kinds AS (
@@ -121,8 +121,9 @@ var unbilledSQL string
 // Backlog is all that one table hasn't billed for one reason.
 type Backlog struct {
 	Source, Reason string
-	Cause          string    // selects one of several Decisions; "" for the whole
-	Waiting        []Waiting // in the order of their causes
+	Cause          string       // selects one of several Decisions; "" for the whole
+	Waiting        []Waiting    // in the order of their causes
+	Events         []LargeEvent // of the reason MaxValue: the largest ones
 }
 
 // Backlogs returns what the followed tables haven't billed. Tables whose usage isn't recorded at all come first.
@@ -143,6 +144,11 @@ func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backl
 	nameHoldingRows(found)
 	var gaps, setAside []Backlog
 	for _, b := range split(found, func(w Waiting) string { return w.Source + " " + w.Reason }) {
+		if b.Reason == MaxValue {
+			if b.Events, err = (Selection{}).LargestEvents(ctx, db, b.Waiting); err != nil {
+				return nil, err
+			}
+		}
 		if b.SetAside() {
 			doubted, err := b.Doubt(ctx, db)
 			if err != nil {
@@ -239,22 +245,23 @@ type Selection struct {
 	Source, Reason string
 	Until          time.Time
 	Cause, Tenant  string // "" for all
+	ID             int64  // of one row; 0 for all
 }
 
 const selectionSQL = `
 WITH chosen AS (SELECT * FROM weir.waiting_usage WHERE source = $1 AND reason = $2 AND noted_at <= $3)` + describedSQL + `
 SELECT id
   FROM described
- WHERE $4 IN ('', coalesce(nullif(cause, ''), '` + otherCause + `')) AND $5 IN ('', tenant)`
+ WHERE $4 IN ('', coalesce(nullif(cause, ''), '` + otherCause + `')) AND $5 IN ('', tenant) AND $6::bigint IN (0, id)`
 
 const settleRowsSQL = `WITH chosen AS MATERIALIZED (SELECT * FROM weir.settle_rows($1, $2))` + settledSQL
 
 // Settle bills or dismisses the selected usage, and returns it.
 func (s Selection) Settle(ctx context.Context, db fetch.DB, bill bool) ([]Waiting, error) {
-	if s.Cause == "" && s.Tenant == "" {
+	if s.Cause == "" && s.Tenant == "" && s.ID == 0 {
 		return Settle(ctx, db, s.Source, s.Reason, s.Until, bill)
 	}
-	ids, err := fetch.Values[int64](ctx, db, "select the usage", selectionSQL, s.Source, s.Reason, s.Until, s.Cause, s.Tenant)
+	ids, err := fetch.Values[int64](ctx, db, "select the usage", selectionSQL, s.Source, s.Reason, s.Until, s.Cause, s.Tenant, s.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,9 @@ CREATE TABLE weir.meters (
     -- A person has ended the meter's levels at this time. If the meter returns, it gets a new row.
     ended_at        timestamptz,
 
+    -- A larger event, in either direction, waits in weir.large_events. That of a meter's latest row holds for all times.
+    max_value       numeric,
+
     CONSTRAINT meters_pkey PRIMARY KEY (meter, valid_from),
     CONSTRAINT meters_account_has_up_to_255_plain_characters CHECK ((account COLLATE "C") ~ '^[!-~]{0,255}$'),
     CONSTRAINT meters_aggregate_check CHECK (aggregate = ANY (ARRAY['sum', 'count', 'last', 'max', 'unique',

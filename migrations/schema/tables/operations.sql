@@ -16,7 +16,8 @@ CREATE TABLE weir.operations (
     past_horizon boolean NOT NULL DEFAULT false,
 
     -- What a recovery rests on: evidence, the person's word, or an accepted risk. NULL if 0.3.0 or earlier wrote the row.
-    -- The requeue of an item that was quarantined as removed is an accepted risk too.
+    -- The requeue of an item that was quarantined as removed is an accepted risk too. That of an item that exceeds its
+    -- meter's max_value has the basis max_value: the person says that the quantity is real.
     basis        text,
 
     CONSTRAINT operations_pkey PRIMARY KEY (id),

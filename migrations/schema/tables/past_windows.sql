@@ -1,4 +1,5 @@
--- What the windows contained that are removed: with it, what is counted still adds up to the rows.
+-- What the windows contained that are removed: with it, what is counted still adds up to the rows. It also has the
+-- rows that are in no window for another reason: those that were written off, and large events that aren't billed.
 CREATE TABLE weir.past_windows (
     source    text COLLATE "C" NOT NULL,
     meter     text COLLATE "C" NOT NULL,

@@ -15,6 +15,9 @@ CREATE TABLE weir.usage_partitions (
     drift_at   timestamptz,                                                  -- and when that was last seen
     nulls      jsonb NOT NULL DEFAULT '{}'::jsonb,                           -- the counted rows whose value is NULL: {meter: {rows, first, last}}
 
+    -- The counted rows whose dimensions have a key that their meter doesn't know: [{meter, keys, rows, tenant, first, last}]
+    odd_keys   jsonb NOT NULL DEFAULT '[]'::jsonb,
+
     CONSTRAINT usage_partitions_pkey PRIMARY KEY (name),
     CONSTRAINT usage_partitions_emptied_check CHECK (emptied_at IS NULL OR newest IS NOT NULL),
     CONSTRAINT usage_partitions_newest_check CHECK ((newest IS NULL) = (meters IS NULL) AND (newest IS NULL

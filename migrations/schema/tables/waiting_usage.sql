@@ -9,6 +9,8 @@
 --
 -- It also has the old events that weir.record_events can't tell from repeats. Their source is '' and their reason
 -- forgotten. data has the event, and usage its amount.
+--
+-- And it has the rows of the view weir.large_events. Their source is '' too, and their reasons begin with max_value.
 CREATE TABLE weir.waiting_usage (
     id       bigint NOT NULL DEFAULT weir.next_id(),
     source   text COLLATE "C" NOT NULL,
@@ -29,6 +31,9 @@ CREATE INDEX waiting_usage_changes_idx ON weir.waiting_usage (noted_at, id)
 CREATE INDEX waiting_usage_data_idx ON weir.waiting_usage USING hash (data);
 
 CREATE INDEX waiting_usage_key_idx ON weir.waiting_usage USING hash ((usage ->> 'key') COLLATE "C");
+
+CREATE INDEX waiting_usage_large_idx ON weir.waiting_usage (reason)
+        WHERE reason = ANY (ARRAY['max_value', 'max_value_billed', 'max_value_dismissed']);
 
 CREATE INDEX waiting_usage_late_idx ON weir.waiting_usage (source) WHERE reason = 'late';
 

@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -18,10 +19,11 @@ import (
 func settleCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "settle",
-		Short: "Bill or dismiss the unbilled usage of a followed table",
+		Short: "Bill or dismiss usage that waits for a decision",
 		Long: `Bill or dismiss the usage of a table in usage.tables that is unbilled for one reason. Your table
 stays as it is. Neither choice can be undone. With --why forgotten and no --table, it decides about
-events that came too late for weir to tell whether they are repeats.
+events that came too late for weir to tell whether they are repeats. With --why max_value, it decides
+about events of raw usage or of a followed table that exceed their meter's max_value.
 
 It also says that two subscriptions or prices are meant to bill one meter. weir then sends the
 usage that it holds.
@@ -31,6 +33,7 @@ then bills those once, or bills both ways and never asks again.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
   weir usage settle --why forgotten --tenant acme
+  weir usage settle --why max_value --id 17 --dismiss
   weir usage settle --why two_subscriptions --customer cus_42 --dismiss
   weir usage settle --why two_ways --meter tokens --events same`,
 		Confirm: action.Signed,
@@ -39,6 +42,7 @@ then bills those once, or bills both ways and never asks again.`,
 	why := c.String("why", "", "`reason` that weir queue names, such as old or missed")
 	cause := c.String("cause", "", "only this `cause`, if weir queue names several")
 	tenant := c.String("tenant", "", "only the usage of this `tenant`")
+	id := c.Int64("id", 0, "with --why max_value: only the event with this `number`, which the preview lists")
 	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
 	customer := c.String("customer", "", "with --why two_subscriptions: the `customer` that the problem names")
 	allCustomers := c.Bool("all-customers", false, "with --customer: also dismiss it for all others with the same prices")
@@ -47,6 +51,10 @@ then bills those once, or bills both ways and never asks again.`,
 	c.Check = func(*kit.App) error {
 		answered := *meter != "" && (*events == sameEvents || *events == differentEvents)
 		switch {
+		case *why != follow.MaxValue && *id != 0:
+			return action.Inputf("--id needs --why %s", follow.MaxValue)
+		case *why == follow.MaxValue && *table+*cause != "":
+			return action.Inputf("--why %s takes no --table or --cause: select events with --id or --tenant", *why)
 		case *why != count.TwoWays && *meter+*events != "":
 			return action.Inputf("--meter and --events need --why %s", count.TwoWays)
 		case *why == count.TwoWays && (!answered || *dismiss || *table+*cause+*tenant != ""):
@@ -75,7 +83,10 @@ then bills those once, or bills both ways and never asks again.`,
 			verb = "dismiss"
 		}
 		selection := action.Selection(verb, *why+" usage", "table", *table, "cause", *cause, "tenant", *tenant)
-		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant}
+		if *id != 0 {
+			selection += fmt.Sprint(", event ", *id)
+		}
+		chosen := follow.Selection{Source: *table, Reason: *why, Until: until, Cause: *cause, Tenant: *tenant, ID: *id}
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.Waiting, error) {
 			settled, err := chosen.Settle(ctx, tx, !*dismiss)
 			a.Action.Note(unbilled.Effect(verb+"ed", follow.Backlog{Reason: *why, Waiting: settled}.Parts()))
@@ -91,6 +102,11 @@ then bills those once, or bills both ways and never asks again.`,
 		if err != nil && !done.Done { // only a preview shows the advice
 			return err
 		}
+		if *why == follow.MaxValue && !done.Done {
+			if settled.Events, err = chosen.LargestEvents(ctx, a.DB, done.Changes); err != nil {
+				return err
+			}
+		}
 		w := a.Result(done)
 		w.Say("Usage to %s:", verb)
 		t := w.Table("TENANT", "METER", "QUANTITY", "CHANGES")
@@ -98,11 +114,24 @@ then bills those once, or bills both ways and never asks again.`,
 			t.Row(cmp.Or(s.Tenant, "unknown"), s.Meter, cmp.Or(s.Amount, s.Detail, "unknown"), s.Rows)
 		}
 		t.Print()
+		printLargeEvents(w, settled.Events)
 		printConsequence(w, settled, *dismiss, done.Done)
 		a.Conclude(w, "This usage is %sed.", verb)
 		return nil
 	}
 	return c
+}
+
+func printLargeEvents(w kit.Text, events []follow.LargeEvent) {
+	if len(events) == 0 {
+		return
+	}
+	w.Say("The largest events:")
+	t := w.Table("ID", "TENANT", "METER", "VALUE", "TIME", "KEY")
+	for _, e := range events {
+		t.Row(e.ID, e.Tenant, e.Meter, e.Value, kit.Time(e.At), e.Key)
+	}
+	t.Print()
 }
 
 // printConsequence says what a decision bills or gives up, and in a preview also how to decide.

@@ -253,12 +253,16 @@ UPDATE weir.windows w
        next_at = CASE WHEN held IS NOT NULL THEN now() ELSE next_at END
  WHERE next_at IS NOT NULL OR to_at > now() - interval '36 days'`
 
-// recountedSQL takes the rows that are in windows again out of weir.past_windows.
+// recountedSQL takes the rows that are counted again out of weir.past_windows.
 const recountedSQL = `
 UPDATE weir.past_windows p
    SET rows = p.rows - w.rows, value = p.value - w.value
   FROM (SELECT source, meter, sum(rows) AS rows, sum(value) AS value
-          FROM (SELECT source, meter, rows, value FROM weir.windows UNION ALL SELECT source, meter, rows, value FROM weir.strays) w
+          FROM (SELECT source, meter, rows, value FROM weir.windows
+                 UNION ALL
+                SELECT source, meter, rows, value FROM weir.strays
+                 UNION ALL
+                SELECT source, meter, 1, value FROM weir.large_events) w
          GROUP BY 1, 2) w
  WHERE (p.source, p.meter) = (w.source, w.meter)`
 

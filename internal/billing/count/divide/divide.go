@@ -163,7 +163,7 @@ func (d Divider) read(ctx context.Context, source string, attached bool) ([]torn
 	if _, err := tx.Exec(ctx, fmt.Sprintf(store.BeginSQL, store.Relation(table))+tornPlanSQL); err != nil {
 		return nil, err
 	}
-	sql := statement("torn", store.Variables{"source": "$1::text", "tenant": "$2::text", "rows": store.RowsSQL(table, condition)})
+	sql := statement("torn", store.Variables{"source": "$1::text", "tenant": "$2::text", "rows": store.WindowRowsSQL(table, condition)})
 	texts, err := fetch.Values[[]byte](ctx, tx, "torn windows", sql, source, d.tenant)
 	windows := make([]tornWindow, len(texts))
 	for i, text := range texts {

@@ -60,7 +60,7 @@ func (p *pass) foldRows(ctx context.Context, a store.Aside, from cursor.Snapshot
 func (p *pass) checkFold(answer fetch.Result) error {
 	var rows, listed int64
 	var skipped bool
-	if err := answer.One(&rows, &listed, &skipped, nil, nil); err != nil {
+	if err := answer.One(&rows, &listed, &skipped, nil, nil, nil); err != nil {
 		p.cutter.noteLocks(err)
 		return err
 	}

@@ -12,6 +12,7 @@ type grouping struct {
 	width string // SQL for the width of a row's window
 	// SQL for whether a row's meter needs them.
 	dimensions, keys, counts, maxima, lasts string
+	tooLarge                                string // SQL for whether a row exceeds its meter's max_value
 }
 
 const groupingSQL = `
@@ -28,7 +29,9 @@ SELECT (SELECT coalesce('CASE ' || string_agg(branch, ' ') || ' ELSE ''1 hour'' 
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('unique', 'time_weighted')) || ')', 'false'),
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate = 'count') || ')', 'false'),
        coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate = 'max') || ')', 'false'),
-       coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('last', 'max', 'time_weighted')) || ')', 'false')
+       coalesce('r.meter IN (' || string_agg(name, ', ') FILTER (WHERE aggregate IN ('last', 'max', 'time_weighted')) || ')', 'false'),
+       coalesce('CASE r.meter ' || string_agg(format('WHEN %s THEN r.value NOT BETWEEN -%s AND %2$s', name, max_value), ' ')
+                                   FILTER (WHERE max_value IS NOT NULL AND valid_to = 'infinity') || ' ELSE false END', 'false')
   FROM settings`
 
 // read queues the question what the configured meters need.
@@ -37,7 +40,7 @@ func (g *grouping) read(tx *store.Pipeline) {
 }
 
 func (g *grouping) columns() []any {
-	return []any{&g.width, &g.dimensions, &g.keys, &g.counts, &g.maxima, &g.lasts}
+	return []any{&g.width, &g.dimensions, &g.keys, &g.counts, &g.maxima, &g.lasts, &g.tooLarge}
 }
 
 // never is the condition for what no meter needs.
@@ -50,7 +53,10 @@ func (g grouping) variables() store.Variables {
 		"counts": g.counts, "any_counts": strconv.FormatBool(g.counts != never),
 		"maxima": g.maxima, "any_maxima": strconv.FormatBool(g.maxima != never),
 		"lasts": g.lasts, "any_lasts": strconv.FormatBool(g.lasts != never),
-		"any_summed": "false", "summed_rows": "TABLE rows",
+		"too_large": g.tooLarge, "any_limits": strconv.FormatBool(g.tooLarge != never),
+		"large_row":      when(g.tooLarge, "jsonb_build_object('dimensions', r.dimensions, 'key', r.key, 'recorded', r.recorded)"),
+		"any_dimensions": strconv.FormatBool(g.dimensions != never),
+		"any_summed":     "false", "summed_rows": "TABLE rows",
 		"strays": "false", "locks": "false", "aside": "false", "counted_at": "NULL",
 	}
 }
@@ -63,6 +69,9 @@ func (g grouping) by() string {
 	}
 	if g.keys != never {
 		columns += ", 6"
+	}
+	if g.tooLarge != never {
+		columns += ", 7"
 	}
 	return columns
 }

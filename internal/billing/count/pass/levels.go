@@ -70,6 +70,6 @@ func rescue(ctx context.Context, tx pgx.Tx, source string, w work) error {
 	if !w.levels || !w.strays {
 		return nil
 	}
-	_, err := tx.Exec(ctx, statement("rescue", store.Variables{"source": "$1::text", "rows": store.RowsSQL(source, store.CountedSQL)}), source)
+	_, err := tx.Exec(ctx, statement("rescue", store.Variables{"source": "$1::text", "rows": store.WindowRowsSQL(source, store.CountedSQL)}), source)
 	return fetch.Wrap("read the levels of a new meter", err)
 }

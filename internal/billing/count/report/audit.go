@@ -160,7 +160,7 @@ func audit(ctx context.Context, db store.DB, source string) ([]Audit, error) {
 	if err != nil {
 		return nil, err
 	}
-	weighSQL := statement("weigh", store.Variables{"source": "$1::text", "rows": counted})
+	weighSQL := statement("weigh", store.Variables{"source": "$1::text", "rows": store.WindowRowsSQL(source, store.CountedSQL)})
 	wrong, err := fetch.Value[map[string]int64](ctx, tx, "levels", weighSQL, source)
 	for i := range audits {
 		audits[i].Misweighed = wrong[audits[i].Meter]

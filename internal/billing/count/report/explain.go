@@ -76,7 +76,7 @@ func Explain(ctx context.Context, db store.Queryer, item int64, limit int) (e Ex
 		return e, fmt.Errorf("explain item %d: %w", item, err)
 	}
 	rows := fetch.Rows(ctx, db, fmt.Sprint("explain item ", item),
-		fmt.Sprintf(windowRowsSQL, store.RowsSQL(e.Source, store.CountedSQL)),
+		fmt.Sprintf(windowRowsSQL, store.WindowRowsSQL(e.Source, store.CountedSQL)),
 		e.Source, e.TenantKey, e.Meter, e.From, last, e.Dimensions, limit, names)
 	var row Row
 	err = rows.Each([]any{&row.At, &row.Value, &row.Dimensions, &row.Key, &e.Kept}, func() error {

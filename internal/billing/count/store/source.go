@@ -72,6 +72,15 @@ func RowsSQL(source, condition string) string {
 	return fmt.Sprintf(attachedSQL, Relation(source), condition)
 }
 
+// InWindowsSQL is whether a counted row belongs in a window. A large event doesn't, unless a person has billed it.
+const InWindowsSQL = `(tenant_key, meter, at, value) NOT IN (
+       SELECT tenant_key, meter, at, value FROM weir.large_events WHERE state <> 'billed')`
+
+// WindowRowsSQL is RowsSQL without the rows for which InWindowsSQL is false.
+func WindowRowsSQL(source, condition string) string {
+	return `SELECT * FROM (` + RowsSQL(source, condition) + `) r WHERE ` + InWindowsSQL
+}
+
 var StateSQL = cursor.StateSQL(`'source_' || source`)
 
 // Stopped says why the cursor of a source doesn't fit the server's transaction ids, or returns nil if it does.

@@ -123,7 +123,7 @@ var meanings = map[Code]string{
 	noPrice:        "on no line, since the subscription had no price for it",
 	noSubscription: "on no line, since the customer had no subscription",
 	unmatched:      "of a correction that is on no line",
-	Held:           "in windows that are held, and have no item yet",
+	Held:           "in held windows or in events above max_value, which have no item yet",
 	MissedLevel:    "the line's level was never sent, since weir learnt of its period or of a change too late",
 	SharedLevel:    "several databases or meters have sent their levels, and the provider keeps only the latest",
 	NoLine:         "on no line, as after a price change in classic mode, a removed item, or a cancellation without a last invoice",

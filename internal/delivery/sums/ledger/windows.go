@@ -61,15 +61,25 @@ func (p Part) EachWindow(ctx context.Context, w Windows, do func(tenant string, 
 	})
 }
 
-// heldSQL returns what each held window owes. One without a customer is on nobody's bill.
+// heldSQL returns what each held window owes, and the value of each large event that waits, addressed like a window of its
+// own. One without a customer is on nobody's bill.
 const heldSQL = `
 SELECT w.tenant_key, a.address, a.mapping_version, w.last_at, w.owed
   FROM weir.windows w, weir.address(w) a
  WHERE w.held IS NOT NULL AND w.held <> 'no_customer' AND w.owed IS NOT NULL AND w.last_at >= $3
    AND a.address ->> 'lane' = $1
+   AND a.address ->> 'mode' = $2
+ UNION ALL
+SELECT e.tenant_key, a.address, a.mapping_version, e.at, e.value
+  FROM weir.large_events e,
+       jsonb_populate_record(NULL::weir.windows, jsonb_build_object(
+           'tenant_key', e.tenant_key, 'meter', e.meter, 'from_at', e.at, 'last_at', e.at, 'rows', 1, 'revision', 0)) w,
+       weir.address(w) a
+ WHERE e.state = 'waiting' AND e.at >= $3
+   AND a.address ->> 'lane' = $1
    AND a.address ->> 'mode' = $2`
 
-// EachHeld calls do for the usage of the held windows from since on.
+// EachHeld calls do for the usage of the held windows and of the large events that wait, from since on.
 func (p Part) EachHeld(ctx context.Context, since time.Time, do func(*Entry)) error {
 	var owed decimal.Decimal
 	return p.EachWindow(ctx, Windows{SQL: heldSQL, Args: []any{since}, Columns: []any{&owed}}, func(_ string, u Usage) {

@@ -11,6 +11,7 @@ BEGIN
     END IF;
     INSERT INTO weir.releases (whose)
     SELECT coalesce(j ->> 'tenant_key', j #>> '{usage,tenant_key}', '') FROM to_jsonb(OLD) j
+     WHERE (j ->> 'reason' IN ('max_value_billed', 'max_value_dismissed')) IS NOT TRUE -- these ended their wait earlier
         ON CONFLICT DO NOTHING;
     RETURN NULL;
 END

@@ -20,7 +20,6 @@ DECLARE
     shown  weir.usage[];
     former weir.usage[];
     exact  boolean;
-    series text;
     u      weir.usage;
 BEGIN
     BEGIN
@@ -54,27 +53,7 @@ BEGIN
             RAISE EXCEPTION 'weir.source_% shows a row without a valid tenant, meter, value, time, key or dimensions', count_alone.source
                 USING ERRCODE = 'check_violation';
         END IF;
-        series := u.dimensions::text;
-        IF u.meter IN (SELECT meter FROM weir.weighted_meters) THEN -- a stray has one level, so spaces keep them apart
-            SELECT coalesce(max(dimensions) || ' ', series) INTO series
-              FROM weir.strays
-             WHERE (source, meter, tenant_key, rtrim(dimensions), key) = (count_alone.source, u.meter, u.tenant_key, series, u.key)
-               AND from_at BETWEEN date_bin('1 hour', u.at, '2000-01-01Z') AND u.at;
-        END IF;
-        INSERT INTO weir.strays AS s (source, tenant_key, meter, from_at, dimensions, key, to_at, rows, value, count, max, last, last_at)
-        SELECT count_alone.source, u.tenant_key, u.meter,
-               greatest(began, p.since, (SELECT max(moved_at) FROM weir.windows WHERE (tenant_key, meter) = (u.tenant_key, u.meter) AND moved_at <= u.at)),
-               series, u.key, least(began + width, p.until), 1, u.value, CASE WHEN u.value < 0 THEN -1 ELSE 1 END, u.value, u.value, u.at
-          FROM coalesce((SELECT m.width FROM weir.meters m WHERE meter = u.meter AND valid_from <= u.at ORDER BY valid_from DESC LIMIT 1), '1 hour') width,
-               date_bin(width, u.at, '2000-01-01Z') began,
-               weir.period(u.tenant_key, u.meter, u.at) p
-            ON CONFLICT (source, meter, tenant_key, from_at, dimensions, key) DO UPDATE
-           SET rows = s.rows + 1,
-               value = s.value + excluded.value,
-               count = s.count + excluded.count,
-               max = greatest(s.max, excluded.max),
-               last = CASE WHEN (excluded.last_at, excluded.last) > (s.last_at, s.last) THEN excluded.last ELSE s.last END,
-               last_at = greatest(s.last_at, excluded.last_at);
+        PERFORM weir.add_stray(count_alone.source, u.tenant_key, u.meter, u.value, u.at, u.dimensions, u.key);
     END LOOP;
     UPDATE weir.cursors SET rows = rows + cardinality(shown), written_at = CASE WHEN copied THEN written_at ELSE now() END
      WHERE source = count_alone.source;

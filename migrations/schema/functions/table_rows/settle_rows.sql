@@ -13,7 +13,9 @@ BEGIN
     INSERT INTO weir.row_notes (meter, key, note, noted_at) VALUES ('', '', 'settled', now());
     FOR w IN
         WITH settled AS (
-            DELETE FROM weir.waiting_usage WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving') RETURNING *
+            DELETE FROM weir.waiting_usage
+             WHERE id IN (SELECT unnest(ids)) AND reason NOT IN ('posted', 'moving', 'max_value_billed', 'max_value_dismissed')
+         RETURNING *
         )
         SELECT * FROM settled ORDER BY noted_at, id
     LOOP
@@ -21,6 +23,11 @@ BEGIN
         IF w.reason = 'forgotten' THEN -- an old event, of no table
             INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
             SELECT tenant_key, meter, value, at, dimensions, key FROM jsonb_populate_record(NULL::weir.usage, w.data) WHERE bill;
+            CONTINUE;
+        ELSIF w.reason = 'max_value' THEN
+            w.reason := CASE WHEN bill THEN 'max_value_billed' ELSE 'max_value_dismissed' END;
+            INSERT INTO weir.waiting_usage SELECT w.*;
+            PERFORM weir.decide_large_event(e, bill) FROM weir.large_events e WHERE e.id = w.id;
             CONTINUE;
         END IF;
         PERFORM weir.note_decision(w, bill);

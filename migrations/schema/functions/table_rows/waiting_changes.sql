@@ -18,7 +18,7 @@ DECLARE
     measured CONSTANT text[] := '{posted,pending,approved}';
     asked    jsonb; -- when each tenant last asked for a flush
     wanted   text[] := CASE waiting_for WHEN 'relay' THEN '{late,locked,invalid,posted,pending,approved}'
-                                        ELSE '{old,lowered,loaded,reinserted,untraced,reset,level,pending,approved,forgotten}' END;
+                                        ELSE '{old,lowered,loaded,reinserted,untraced,reset,level,pending,approved,forgotten,max_value}' END;
 BEGIN
     SELECT jsonb_object_agg(tenant_key, asked_at) || jsonb_build_object('', max(asked_at)) INTO asked
       FROM (SELECT tenant_key, max(asked_at) AS asked_at
@@ -32,7 +32,7 @@ BEGIN
           FROM weir.waiting_usage w
          WHERE reason = ANY (wanted)
            AND (reason <> 'invalid' OR data IS NOT NULL AND NOT usage ? 'asked')
-           AND (reason = 'forgotten' OR ((source, meter) IN (SELECT source, meter FROM weir.followed_meters)) IS TRUE)
+           AND (reason IN ('forgotten', 'max_value') OR ((source, meter) IN (SELECT source, meter FROM weir.followed_meters)) IS TRUE)
            AND CASE WHEN reason = ANY (measured) THEN (waiting_for = 'person') = ( -- weir.measure_changes passes it over
                     ((source, meter) IN (SELECT source, meter FROM weir.followed_meters WHERE unread IS NOT NULL))
                     OR EXISTS (SELECT FROM weir.waiting_usage e

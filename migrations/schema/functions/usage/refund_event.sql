@@ -9,6 +9,7 @@ CREATE OR REPLACE FUNCTION weir.refund_event(event_source text, id text, amount 
  LANGUAGE plpgsql
  SECURITY DEFINER
  SET search_path TO 'pg_catalog', 'pg_temp'
+ SET "TimeZone" TO 'UTC'
  SET jit TO 'off'
 AS $function$
 DECLARE
@@ -44,6 +45,15 @@ BEGIN
     END IF;
     INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key)
     VALUES (event.tenant_key, event.meter, -amount, event.at, event.dimensions, event.key);
+
+    -- A person has confirmed this amount, so it needn't wait for one if it exceeds max_value. weir.hold_large_events lets
+    -- it pass as the correction of a large event that is billed.
+    INSERT INTO weir.waiting_usage (source, meter, reason, usage, data)
+    SELECT '', event.meter, 'max_value_billed', jsonb_build_object('value', amount, 'at', event.at), place
+      FROM jsonb_build_object('tenant_key', event.tenant_key, 'at', event.at, 'dimensions', event.dimensions, 'key', event.key) place
+     WHERE amount > (SELECT max_value FROM weir.meters WHERE meter = event.meter ORDER BY valid_from DESC LIMIT 1)
+       AND NOT EXISTS (SELECT FROM weir.waiting_usage w
+                        WHERE w.data = place AND w.meter = event.meter AND w.usage -> 'value' = to_jsonb(amount));
     RETURN true;
 END
 $function$;

@@ -15,6 +15,7 @@ DECLARE
     removed integer;
 BEGIN
     DELETE FROM weir.written_off_strays WHERE last_at < before;
+    DELETE FROM weir.waiting_usage WHERE id = ANY (ARRAY(SELECT id FROM weir.large_events WHERE state <> 'waiting' AND at < before));
     IF NOT EXISTS (SELECT FROM weir.windows WHERE next_at IS NULL AND to_at < before) THEN
         RETURN 0;
     END IF;

@@ -1,5 +1,5 @@
 -- Returns a tenant's rows of a meter that no pass has counted, in groups that keep what the aggregate needs. Rows that a
--- pass couldn't count either are left out.
+-- pass couldn't count either are left out, and so are those that exceed the meter's max_value.
 --
 -- THE FUNCTION MUST BE STABLE, like those that call it: cursors, rows and windows are then read under one snapshot.
 CREATE OR REPLACE FUNCTION weir.uncounted_usage(tenant text, meter_name text, during tstzrange, aggregate text)
@@ -20,10 +20,11 @@ DECLARE
                                        CASE WHEN $4 IN ('last', 'time_weighted') THEN -- as a pass orders them
                                        ARRAY[extract(epoch FROM at), xact::text::numeric * 1e25 + row_number() OVER (%s)] END AS place
                                   FROM weir.%I WHERE (%s) AND tenant_key = $1 COLLATE "C" AND meter = $2 COLLATE "C" OFFSET 0) r
-                         WHERE at <@ $3 AND abs(value) < 1e30 AND (key IS NULL OR octet_length(key) <= 255)
+                         WHERE at <@ $3 AND abs(value) < 1e30 AND (abs(value) > $6) IS NOT TRUE AND (key IS NULL OR octet_length(key) <= 255)
                            AND (dimensions IS NULL OR jsonb_typeof(dimensions) = 'object' AND octet_length(dimensions::text) <= 800)) r
                  GROUP BY CASE $4 WHEN 'time_weighted' THEN at ELSE date_bin('1 hour', at, '2000-01-01Z') END, dimensions, key,
                           CASE $4 WHEN 'time_weighted' THEN div(place[2], 1e25) END) g$q$;
+    largest  numeric := (SELECT max_value FROM weir.meters WHERE meter = meter_name ORDER BY valid_from DESC LIMIT 1);
     source   record;
     recent   text;
     ids      xid8[];
@@ -60,7 +61,7 @@ BEGIN
         CONTINUE WHEN recent = 'false';
         BEGIN
             EXECUTE format(query, source.sorted, source.relation, recent) INTO part
-              USING tenant, meter_name, during, aggregate, source.relation = 'usage';
+              USING tenant, meter_name, during, aggregate, source.relation = 'usage', largest;
             groups := groups || part;
         EXCEPTION WHEN data_exception THEN -- an attached table's view fails for a row, whose transaction waits
             BEGIN
@@ -72,7 +73,7 @@ BEGIN
             FOREACH id IN ARRAY ids LOOP
                 BEGIN
                     EXECUTE format(query, source.sorted, source.relation, format('xact = %L', id)) INTO part
-                      USING tenant, meter_name, during, aggregate, source.relation = 'usage';
+                      USING tenant, meter_name, during, aggregate, source.relation = 'usage', largest;
                     groups := groups || part;
                 EXCEPTION WHEN data_exception THEN
                     NULL;

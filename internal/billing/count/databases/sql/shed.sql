@@ -13,6 +13,8 @@ WITH windows AS (
         ON CONFLICT (source, meter) DO UPDATE SET rows = p.rows + excluded.rows, value = p.value + excluded.value, total = 0, emitted = 0, corrected = 0
 ), written_off AS (
     DELETE FROM weir.written_off_strays
+), large_events AS ( -- weir.past_windows has those that aren't billed already
+    DELETE FROM weir.waiting_usage WHERE id IN (SELECT id FROM weir.large_events)
 ), keys AS (
     DELETE FROM weir.seen
 ), levels AS (

@@ -1,6 +1,7 @@
 -- Adds rows of usage to their windows. It returns how many it has counted, how many of them the partitions have taken
 -- down, and whether a trigger has skipped a window or stray. Only a pass that also moves the cursor may commit it. It also
 -- has weir.notice_two_ways look at some of the rows, and leaves the keys with a new level in a setting, for key_levels.sql.
+-- A row that exceeds its meter's max_value is counted, but goes to weir.hold_large_events instead of a window.
 --
 -- Its longer steps are in the folder fold. A plain sum passes three of them: group.sql, bounds.sql and windows.sql.
 --
@@ -19,7 +20,11 @@
 \set any_counts true
 \set any_maxima true
 \set any_lasts true
-\set grouped_by '1, 2, 3, 4, 5, 6'
+\set any_dimensions true
+\set too_large 'abs(r.value) > 1000000'
+\set large_row 'CASE WHEN abs(r.value) > 1000000 THEN to_jsonb(r) END'
+\set any_limits true
+\set grouped_by '1, 2, 3, 4, 5, 6, 7'
 \set strays true
 \set locks true
 \set aside false
@@ -34,6 +39,7 @@
 \set keep_keys `cat sql/fold/keys.sql`
 \set add_to_windows `cat sql/fold/windows.sql`
 \set keep_strays `cat sql/fold/strays.sql`
+\set note_odd_keys `cat sql/fold/odd_keys.sql`
 WITH rows AS NOT MATERIALIZED (
     :rows
 ), settings AS MATERIALIZED (
@@ -41,8 +47,8 @@ WITH rows AS NOT MATERIALIZED (
 ), summed AS NOT MATERIALIZED (
     SELECT *
       FROM json_to_recordset(CASE WHEN :any_summed THEN current_setting('weir.summed')::json END)
-        AS s (part oid, tenant_key text, meter text, from_at timestamptz, dimensions jsonb, key text, rows bigint, value numeric,
-              count bigint, max numeric, last numeric[], first_at timestamptz, last_at timestamptz, nulls bigint)
+        AS s (part oid, tenant_key text, meter text, from_at timestamptz, dimensions jsonb, key text, large jsonb, rows bigint,
+              value numeric, count bigint, max numeric, last numeric[], first_at timestamptz, last_at timestamptz, nulls bigint)
      WHERE :any_summed
 ), bounded_groups AS MATERIALIZED (
     SELECT piece.*, bounds.*
@@ -87,7 +93,8 @@ partitions AS (
                SELECT coalesce(jsonb_object_agg(meter, jsonb_build_object(
                           'rows', rows + coalesce((p.nulls -> meter ->> 'rows')::bigint, 0),
                           'first', coalesce(p.nulls -> meter -> 'first', to_jsonb(now())), 'last', now())), '{}')
-                 FROM (SELECT meter, sum(g.nulls) AS rows FROM bounded_groups g WHERE g.nulls > 0 AND g.part = counted.oid GROUP BY 1) of_meter)
+                 FROM (SELECT meter, sum(g.nulls) AS rows FROM bounded_groups g WHERE g.nulls > 0 AND g.part = counted.oid GROUP BY 1) of_meter),
+           odd_keys = CASE WHEN :any_dimensions THEN (:note_odd_keys) ELSE p.odd_keys END
       FROM (SELECT c.oid, c.relname, sum(rows) AS rows, sum(value) AS value
               FROM bounded_groups JOIN pg_class c ON c.oid = part
              GROUP BY 1, 2) counted
@@ -106,4 +113,9 @@ SELECT (SELECT coalesce(sum(rows), 0) FROM bounded_groups)::bigint AS counted,
             SELECT json_agg(json_build_object('meter', meter, 'tenant_key', tenant_key, 'key', key, 'at', at, 'xact', div(recorded, 1e25)))
               FROM ((SELECT meter, tenant_key, key, at, recorded FROM rows LIMIT 200)
                      UNION ALL
-                    (SELECT meter, tenant_key, key, at, recorded FROM (:summed_rows) r WHERE :any_summed LIMIT 20)) sample)) IS NULL END
+                    (SELECT meter, tenant_key, key, at, recorded FROM (:summed_rows) r WHERE :any_summed LIMIT 20)) sample)) IS NULL END,
+       CASE WHEN :any_limits THEN weir.hold_large_events(:source, (
+            SELECT json_agg(json_build_object('tenant_key', tenant_key, 'meter', meter, 'value', value, 'at', first_at,
+                                              'dimensions', large -> 'dimensions', 'key', large -> 'key'))
+              FROM bounded_groups
+             WHERE large IS NOT NULL)) IS NULL END

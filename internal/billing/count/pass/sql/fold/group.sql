@@ -5,6 +5,7 @@
 SELECT r.part, r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z') AS from_at,
        :dimensions ::jsonb AS dimensions,
        :keys ::text COLLATE "C" AS key,
+       :large_row ::jsonb AS large, -- makes a row that exceeds its meter's max_value a group by itself
        count(*) AS rows,
        sum(r.value) AS value,
        CASE WHEN :any_counts THEN sum(CASE WHEN r.value < 0 THEN -1 ELSE 1 END) FILTER (WHERE :counts) END AS count,

@@ -4,7 +4,8 @@ again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown me
       FROM (SELECT g.tenant_key, g.meter, g.from_at, s.meter IS NULL AS unknown,
                    CASE WHEN s.aggregate = 'time_weighted' THEN g.rows > 1 ELSE g.until <= g.last_at END AS torn
               FROM bounded_groups g
-              LEFT JOIN settings s ON s.meter = g.meter AND g.from_at >= s.valid_from AND g.from_at < s.valid_to) groups
+              LEFT JOIN settings s ON s.meter = g.meter AND g.from_at >= s.valid_from AND g.from_at < s.valid_to
+             WHERE g.large IS NULL) groups
      WHERE unknown OR torn
      GROUP BY 1, 2, 3
 ), regrouped AS (
@@ -16,7 +17,7 @@ again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown me
             SELECT * FROM (:summed_rows) r
              WHERE :any_summed AND EXISTS (SELECT FROM summed JOIN again USING (tenant_key, meter, from_at))) r
       JOIN again ON (again.tenant_key, again.meter, again.from_at) = (r.tenant_key, r.meter, date_bin(:width, r.at, '2000-01-01Z'))
-     WHERE EXISTS (SELECT FROM again)
+     WHERE EXISTS (SELECT FROM again) AND NOT :too_large
      GROUP BY 1, 2, 3, 4, 5, CASE WHEN again.torn THEN r.at END, CASE WHEN again.torn THEN div(r.recorded, 1e25) END
 ), taken_strays AS ( -- whose meter has been configured
     DELETE FROM weir.strays
@@ -33,7 +34,7 @@ again AS MATERIALIZED ( -- groups whose rows are read again: those of unknown me
            since, until, period_begins, line_begins, send_by
       FROM bounded_groups
       LEFT JOIN again USING (tenant_key, meter, from_at)
-     WHERE again.tenant_key IS NULL
+     WHERE again.tenant_key IS NULL AND large IS NULL
      UNION ALL
     SELECT piece.*, bounds.*
       FROM (SELECT *, NULL::timestamptz AS to_at FROM regrouped
