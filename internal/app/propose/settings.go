@@ -64,6 +64,9 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 		added++
 		own := entry(meters, m.Name, "")
 		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m, p.AggregateOf(m))))
+		if limit := p.maxValue(ctx, m); limit != "" {
+			set(own, "max_value", limit, "a larger event waits for you; this is at least 100 times the table's usual rows")
+		}
 		for _, node := range own.Content {
 			if added > 1 { // the first meter explains them
 				node.LineComment = ""
