@@ -52,7 +52,9 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 // withDeadline gives the problem of some groups the earliest deadline that their own items have.
 func (f *Flow) withDeadline(n problem.Case, s *monitor.Safety, groups []Group) problem.Case {
 	var whose string
+	var usage []unbilled.Part
 	for _, g := range groups {
+		usage = append(usage, g.usage...)
 		for _, d := range s.Deadlines {
 			own := d.State == g.State && d.Reason == g.Code
 			if own && !g.settled && f.mayBeInvoiced(g) && (n.By == nil || d.Closes.Before(*n.By)) {
@@ -66,7 +68,8 @@ func (f *Flow) withDeadline(n problem.Case, s *monitor.Safety, groups []Group) p
 			n.Resend = true
 		}
 	}
-	if n.By != nil && !n.Resend && whose != n.Tenant {
+	namesOthers := whose != n.Tenant || len(unbilled.Add(usage).Names()) > 1
+	if n.By != nil && !n.Resend && namesOthers {
 		n.Text += " The first invoice to close is that of tenant `" + sanitize.Line(whose) + "`."
 	}
 	return n

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 )
@@ -84,7 +83,7 @@ func (b *book) noteProspect(bill *Bill) {
 func (b *book) step() string {
 	text := "What to do: " + b.prospect.Step()
 	if slices.ContainsFunc(b.lines, func(l *line) bool { return l.Invoice == "" && l.Unsettled }) {
-		text += " To settle what is unbilled, run: weir invoices late --customer " + sanitize.Argument(b.customer)
+		text += " The queue has the choices for what is unbilled by now."
 	}
 	return text
 }
