@@ -133,15 +133,25 @@ func TestQueueShowsEachReasonOnce(t *testing.T) {
 	}
 }
 
+func TestMostUrgentReasonComesFirst(t *testing.T) {
+	s := newStripeSite(t)
+	s.stage(1, "a", "")
+	s.doubt(1)
+	s.stage(5, "a", "meter_inactive")
+	s.get("/queue").has("Why items wait Now: 1 item is uncertain")
+}
+
 // The first item begins on a phone's first screen, however long the advice is. On a desktop, the advice needs no click.
 func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	s := newStripeSite(t)
 	tab := s.tab()
 	s.stage(6, "a", "meter_unknown")
 	s.stage(4, "b", "timestamp_invalid")
+	s.post("/decisions", s.confirmation("/decisions", "do=pause&lane=stripe")...).has("Done.")
+	s.stage(1, "c", "")
 	s.check(tab, "/queue")
 	tab.Open(s.url("/queue"))
-	tab.Wait("If the name is mistyped")
+	tab.Wait("If the name is mistyped", "Preview: resume")
 	tab.Window(phoneWidth, phoneHeight, "light")
 	var top float64
 	if tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top); top > phoneHeight {
@@ -149,7 +159,7 @@ func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	}
 	t.Logf("the first item is %.0f pixels down", top)
 	shoot(tab, "queue-of-ten")
-	tab.Click("How to fix it")
+	tab.ClickBeside("meter_unknown", "How to fix it")
 	tab.Wait("If the name is mistyped", "Preview: requeue 6")
 	shoot(tab, "queue-of-ten-open")
 }

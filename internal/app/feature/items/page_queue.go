@@ -153,6 +153,7 @@ type kindOfCases struct {
 // shownCase is a case with the buttons of its decisions.
 type shownCase struct {
 	problem.Case
+	Folds     bool // a phone shows its advice only on request, since the items follow
 	Decisions []shownDecision
 	FormToken string
 }
@@ -169,7 +170,7 @@ type button struct {
 
 // Show prepares a case for the template.
 func (p *queuePage) Show(c problem.Case) shownCase {
-	shown := shownCase{Case: c, FormToken: p.FormToken}
+	shown := shownCase{Case: c, Folds: p.Items > 0, FormToken: p.FormToken}
 	for _, d := range c.Decisions {
 		var buttons []button
 		for _, key := range d.Answers {
@@ -196,7 +197,8 @@ type shownReason struct {
 	Chosen bool
 }
 
-// Reasons returns the groups of the queue. They stand for the overview's problems of items, which the page leaves out.
+// Reasons returns the groups of the queue, the most urgent first. They stand for the overview's problems of items,
+// which the page leaves out.
 func (p *queuePage) Reasons() (all []shownReason) {
 	for i, c := range p.Cases() {
 		g := p.Groups[i]
@@ -209,6 +211,7 @@ func (p *queuePage) Reasons() (all []shownReason) {
 		}
 		all = append(all, reason)
 	}
+	slices.SortStableFunc(all, func(a, b shownReason) int { return b.Severity.Compare(a.Severity) })
 	return all
 }
 
