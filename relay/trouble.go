@@ -73,6 +73,8 @@ type Trouble struct {
 	Since time.Time `json:"since"`
 	Error string    `json:"error"` // with DETAIL and HINT
 	Fix   string    `json:"fix,omitempty"`
+	// SQLState is the code of the latest error, or "" if that error isn't Postgres's.
+	SQLState string `json:"sqlstate,omitempty"`
 
 	err    error     // the latest failure
 	last   time.Time // of the latest failure; while one step fails, others may not be tried
@@ -136,6 +138,7 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	defer t.mu.Unlock()
 	now, at := time.Now(), place{lane, step}
 	trouble := Trouble{Lane: lane, Step: step, Since: now, Error: pgerr.Text(err), Fix: pgerr.Fix(err), err: err, last: now}
+	trouble.SQLState = pgerr.State(err)
 	if known, ok := t.open[at]; ok {
 		trouble.Since = known.Since
 	}
@@ -148,6 +151,7 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	t.open[at] = trouble
 	if waits, ok := t.open[place{lane, StepClaim}]; ok && step == StepSweep { // no claim is tried before a sweep works
 		waits.Error, waits.Fix, waits.last = trouble.Error, trouble.Fix, now
+		waits.SQLState = trouble.SQLState
 		t.open[place{lane, StepClaim}] = waits
 	}
 	kind := pgerr.Kind(err) // one cause may affect several steps

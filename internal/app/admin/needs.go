@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
@@ -160,10 +159,10 @@ func failingStep(owner string, t relay.Trouble, now time.Time) problem.Case {
 	return n
 }
 
-// waitsBriefly reports whether a step has met a lock that may be one of seconds, as of a migration. A report has only the
-// error's text.
+// waitsBriefly reports whether a step has met a lock that may be one of seconds, as of a migration.
 func waitsBriefly(t relay.Trouble, now time.Time) bool {
-	return t.Step != relay.StepRow && !t.Lasts(now) && strings.Contains(t.Error, "(SQLSTATE 55P03)")
+	const lockNotAvailable = "55P03"
+	return t.Step != relay.StepRow && !t.Lasts(now) && t.SQLState == lockNotAvailable
 }
 
 func standstills(f *Flow) (all []problem.Case) {
