@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -147,17 +148,26 @@ func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	tab := s.tab()
 	s.stage(6, "a", "meter_unknown")
 	s.stage(4, "b", "timestamp_invalid")
-	s.post("/decisions", s.confirmation("/decisions", "do=pause&lane=stripe")...).has("Done.")
-	s.stage(1, "c", "")
 	s.check(tab, "/queue")
-	tab.Open(s.url("/queue"))
-	tab.Wait("If the name is mistyped", "Preview: resume")
-	tab.Window(phoneWidth, phoneHeight, "light")
-	var top float64
-	if tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top); top > phoneHeight {
+	firstItem := func(advice string) (top float64) {
+		tab.Open(s.url("/queue"))
+		tab.Look(1440, "light")
+		tab.Wait(advice)
+		tab.Window(phoneWidth, phoneHeight, "light")
+		tab.Until(fmt.Sprintf(`!document.body.innerText.includes(%q)`, advice))
+		tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top)
+		t.Logf("the first item is %.0f pixels down", top)
+		return top
+	}
+	top := firstItem("If the name is mistyped")
+	if top > phoneHeight {
 		t.Errorf("the first item is %.0f pixels down", top)
 	}
-	t.Logf("the first item is %.0f pixels down", top)
+	s.post("/decisions", s.confirmation("/decisions", "do=pause&lane=stripe")...).has("Done.")
+	s.stage(1, "c", "")
+	if more := firstItem("Preview: resume") - top; more > phoneHeight/3 {
+		t.Errorf("another problem takes %.0f pixels", more)
+	}
 	shoot(tab, "queue-of-ten")
 	tab.ClickBeside("meter_unknown", "How to fix it")
 	tab.Wait("If the name is mistyped", "Preview: requeue 6")
