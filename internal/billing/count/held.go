@@ -34,10 +34,8 @@ var (
 		Title: "These are different events", Effect: "weir bills both ways, and never asks again for this meter."}
 )
 
+// declareHold declares a reason for which usage is held. Its fix must say when to give each of the answers.
 func declareHold(code, title, fix string, answers ...*problem.Answer) *Hold {
-	if strings.Contains(fix, "`weir "+writeOffHeld.Command) { // a button does only what the advice names
-		answers = append(answers, writeOffHeld)
-	}
 	kind := ofHolds.Declare(problem.Kind{Code: code, Severity: problem.Ticket, Money: true, Title: title, Answers: answers})
 	holds[code] = &Hold{Kind: kind, Fix: fix}
 	return holds[code]

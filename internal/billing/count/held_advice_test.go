@@ -1,6 +1,7 @@
 package count
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -26,6 +27,16 @@ func TestAdvisedWriteOffSelectsItsUsage(t *testing.T) {
 			if strings.Count(advice, "usage write-off") != strings.Count(advice, "usage write-off --held "+h.Name()+"`") {
 				t.Errorf("%s: %s", h.Code, advice)
 			}
+		}
+	}
+}
+
+// A button does only what the advice names, and an advised write-off has its button.
+func TestWriteOffIsOfferedWhereItIsAdvised(t *testing.T) {
+	for _, h := range holds {
+		advised := strings.Contains(heldCase([]HeldUsage{{Reason: h.Name()}}, nil, "").Fix, "`weir "+writeOffHeld.Command)
+		if offered := slices.Contains(h.Answers, writeOffHeld); offered != advised {
+			t.Errorf("%s: the write-off is advised: %v, and offered: %v", h.Code, advised, offered)
 		}
 	}
 }

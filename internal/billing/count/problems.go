@@ -90,10 +90,10 @@ var (
 	heldUnknownMeter = declareHold("held.unknown_meter", "No meter of that name",
 		"If the name is right, add the meter to `usage.meters` and restart the relays: the rows are kept. For a "+
 			"mistyped sum or count that nobody has recorded again, add it with all of the right meter's settings, and "+
-			"with that meter's `event`, which is its name by default. Otherwise correct the producer. "+recordWrittenOff)
+			"with that meter's `event`, which is its name by default. Otherwise correct the producer. "+recordWrittenOff, writeOffHeld)
 	_ = declareHold("held.invalid", "A value is missing or out of range",
 		"Insert only the invalid rows of the attached table again as they should be, unless somebody has done so. "+
-			"Then run `weir usage write-off --held invalid`.")
+			"Then run `weir usage write-off --held invalid`.", writeOffHeld)
 	_ = waivable("held.no_meter", "The meter's settings were deleted",
 		"Restart a relay that has the meter.")
 	HeldNoCustomer = waivable("held.no_customer", "The tenant has no customer in the meter's lane",
@@ -101,15 +101,15 @@ var (
 			"settings, insert it into `weir.customers`, with the meter's lane as `exporter`.", unbilled.SetCustomer)
 	_ = declareHold("held.max_series", "Too many combinations of dimensions",
 		"Stripe takes 100 for a customer and meter: use fewer dimensions, "+billWrittenOff+" For other "+
-			"providers, raise `max_series`.")
+			"providers, raise `max_series`.", writeOffHeld)
 	_ = declareHold("held.late_edge", "A billing period ends within counted usage",
-		"Correct the tenant's rows in `weir.edges`, or "+billWrittenOff)
+		"Correct the tenant's rows in `weir.edges`, or "+billWrittenOff, writeOffHeld)
 	_ = declareHold("held.mixed_dimensions", "One period was counted with two lists of dimensions",
-		"Insert the deleted row of `weir.edges` again, or "+billWrittenOff)
+		"Insert the deleted row of `weir.edges` again, or "+billWrittenOff, writeOffHeld)
 	_ = waivable("held.too_many_digits", "The value has more than 15 digits",
 		"Take a wrong value back with a correction, unless somebody has done so, or record the meter in a larger unit.")
 	_ = declareHold("held.tenant_key_invalid", "The tenant has characters that can't be seen",
-		"Correct the producer. "+recordWrittenOff)
+		"Correct the producer. "+recordWrittenOff, writeOffHeld)
 	_ = declareHold("held.item_locked", "An open transaction has written the window's item",
 		"End it: `weir usage status` names it.")
 	_ = declareHold("held.item_refused", "The database refuses the window's item",
@@ -118,15 +118,15 @@ var (
 		"The relay's log names the transaction, constraint or trigger: end or correct it.")
 	_ = declareHold("held.item_exists", "The outbox has the window's item already",
 		"A table was restored: compare the window with its item in `weir explain TENANT`, run `weir usage "+
-			"write-off`, and then bill by hand only what the item lacks, unless somebody has done so.")
+			"write-off`, and then bill by hand only what the item lacks, unless somebody has done so.", writeOffHeld)
 	HeldTwoWays = declareHold("held.two_ways", "The same events seem to be recorded in two of weir.outbox, weir.usage and a followed table",
 		mendTwoWays, sameEvents, differentEvents)
 	_ = declareHold("held.reported_before", "Another job may have reported the rows that `since` bills, and the provider's sums can't show that",
-		mendReportedBefore)
+		mendReportedBefore, writeOffHeld)
 	heldMeterQuestion = declareHold("held.meter_question", "The meter's settings would bill it wrongly",
 		"Answer the question about the meter in `weir status`.")
 	_ = declareHold("held.future", "A peak or a level is dated in the future",
-		mendFuture)
+		mendFuture, writeOffHeld)
 	_ = declareHold("held.tenant_shared", "Another database has the tenant too",
 		"Run `weir usage move` to the database that takes the tenant's writes. `weir doctor` names both.")
 	_ = declareHold("held.tenant_moved", "The tenant has moved, and this usage hasn't",
