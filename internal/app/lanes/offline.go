@@ -8,7 +8,9 @@ import (
 	"github.com/weir-relay/weir/exporter/stripe"
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
+	"github.com/weir-relay/weir/machine"
 )
 
 // Offline returns what the items of a lane that bills count for. That takes no request, so a lane without credentials
@@ -39,4 +41,9 @@ func testLiveFeatures(m *payload.Mapping) {
 			m.Features[name] = feature
 		}
 	}
+}
+
+// MaxValues returns the limits that a relay would apply to a lane's items in db.
+func MaxValues(c *config.Config, lane string, db machine.DB) maxvalue.Limits {
+	return maxValues(c, lane, db)
 }

@@ -44,20 +44,28 @@ func (e keyedEvents) belongTo(name string, m Meter) bool {
 	return e.Lane == m.Lane && e.Meter == cmp.Or(m.Event, name)
 }
 
-// addMisnamedDimensions warns of events that have an unknown key in place of a dimension. They aren't held, since an
-// application may leave a dimension out on purpose.
-func (in Inspector) addMisnamedDimensions(ctx context.Context, cases *problem.Found) error {
+// MisnamedEvents are a meter's events that have an unknown key in place of a dimension.
+type MisnamedEvents struct {
+	payload.Misnamed
+	Meter  string
+	Count  int64
+	Tenant string // of one of them
+	Since  time.Time
+}
+
+// FindMisnamedDimensions returns the first few such mistakes of each meter.
+func FindMisnamedDimensions(ctx context.Context, db fetch.DB, meters map[string]Meter) (found []MisnamedEvents, _ error) {
 	var lanes []string
-	for _, m := range in.Meters {
+	for _, m := range meters {
 		if len(m.Dimensions) > 0 {
 			lanes = append(lanes, m.Lane)
 		}
 	}
 	if len(lanes) == 0 {
-		return nil
+		return nil, nil
 	}
-	all, err := fetch.Structs[keyedEvents](ctx, in.DB, "read the keys of dimensions", dimensionKeysSQL, lanes)
-	for name, m := range sorted.Map(in.Meters) {
+	all, err := fetch.Structs[keyedEvents](ctx, db, "read the keys of dimensions", dimensionKeysSQL, lanes)
+	for name, m := range sorted.Map(meters) {
 		own := slices.DeleteFunc(slices.Clone(all), func(e keyedEvents) bool { return !e.belongTo(name, m) })
 		var keys [][]string
 		for _, e := range own {
@@ -66,14 +74,14 @@ func (in Inspector) addMisnamedDimensions(ctx context.Context, cases *problem.Fo
 		const mostKeys = 5 // an application that takes ids for keys has any number
 		mistakes := payload.MisnamedDimensions(m.Dimensions, keys)
 		for _, mistake := range mistakes[:min(len(mistakes), mostKeys)] {
-			addMisnamed(cases, name, mistake, own)
+			found = append(found, eventsWith(name, mistake, own))
 		}
 	}
-	return err
+	return found, err
 }
 
-func addMisnamed(cases *problem.Found, meter string, mistake payload.Misnamed, events []keyedEvents) {
-	var sum keyedEvents
+func eventsWith(meter string, mistake payload.Misnamed, events []keyedEvents) MisnamedEvents {
+	sum := MisnamedEvents{Misnamed: mistake, Meter: meter}
 	for _, e := range events {
 		if !mistake.In(e.Keys) {
 			continue
@@ -84,12 +92,21 @@ func addMisnamed(cases *problem.Found, meter string, mistake payload.Misnamed, e
 		}
 		sum.Count += e.Count
 	}
+	return sum
+}
+
+// addMisnamedDimensions warns of such events. They aren't held, since an application may leave a dimension out on purpose.
+func (in Inspector) addMisnamedDimensions(ctx context.Context, cases *problem.Found) error {
 	const fix = "If the key is meant to be the dimension, correct the application. Where that changes a price, take the usage " +
 		"back and record it again, unless somebody has done so. Otherwise no action is needed. This warning ends at most 7 days " +
 		"after the last such event."
-	c := cases.Add(misnamedDimension, fix,
-		"At least %s of meter %s had the unknown key %.100q and lacked the dimension %q, such as for tenant %q. That usage is billed without the dimension.",
-		units.Plural(sum.Count, "event"), meter, mistake.Key, mistake.Dimension, sum.Tenant)
-	c.Meter = meter
-	c.Since = &sum.Since
+	found, err := FindMisnamedDimensions(ctx, in.DB, in.Meters)
+	for _, e := range found {
+		c := cases.Add(misnamedDimension, fix,
+			"At least %s of meter %s had the unknown key %.100q and lacked the dimension %q, such as for tenant %q. That usage is billed without the dimension.",
+			units.Plural(e.Count, "event"), e.Meter, e.Key, e.Dimension, e.Tenant)
+		c.Meter = e.Meter
+		c.Since = &e.Since
+	}
+	return err
 }
