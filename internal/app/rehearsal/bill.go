@@ -4,17 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/app/admin"
-	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/daemon"
 	"github.com/weir-relay/weir/internal/app/lanes"
-	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
@@ -53,6 +50,9 @@ func Billed(ctx context.Context, db *admin.Database, otherLanes ...string) (*Bil
 		return cmp.Or(cmp.Compare(a.Customer, b.Customer), cmp.Compare(a.Meter, b.Meter))
 	})
 	b.checkMeters(db.Settings)
+	if err := b.checkDimensions(ctx, db); err != nil {
+		return nil, err
+	}
 	if err := b.checkOutboxTables(ctx, db); err != nil {
 		return nil, err
 	}
@@ -121,6 +121,7 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 	if err != nil {
 		return err
 	}
+	limits := lanes.MaxValues(c, lane, db.Pool)
 	all := ledger.Query{Items: ledger.OfAll, Since: time.Unix(0, 0), Remembers: c.Promises(lane).Remembers}
 	_, err = ledger.Ledger{part}.Read(ctx, all, func(e *ledger.Entry) {
 		switch {
@@ -129,6 +130,11 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 		case e.Kind == ledger.Unreadable:
 			b.lacks("%s can't be sent: %s", itemName(e.ID, e.SubjectRef, e.TenantKey), whyUnreadable(&e.Item))
 		default:
+			e.FirstAttempt = e.Untried
+			if held := limits.Hold(ctx, &e.Item, e.Meter, e.Value.String()); held != nil && !e.Arrived() {
+				b.lacks("%s would wait for a person: %s", itemName(e.ID, e.SubjectRef, e.TenantKey), held.Detail)
+				return
+			}
 			add(e.Usage, event{Value: e.Value, At: e.At, Rank: e.Rank(), dimensions: dimensionsOf(e.Payload)})
 		}
 	})
@@ -143,31 +149,4 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 		b.Lines = append(b.Lines, line)
 	}
 	return err
-}
-
-// EventNames returns the provider's names of the configured meters and features, sorted.
-func EventNames(c *config.Config) []string {
-	var names []string
-	for meter := range c.Usage.Meters {
-		names = append(names, c.Event(meter))
-	}
-	for lane := range c.Lanes {
-		names = slices.AppendSeq(names, maps.Values(c.Features(lane)))
-	}
-	return ledger.Names(names)
-}
-
-// checkMeters names the lines whose meter is a misspelling of a configured one. Any other name may be right, since an
-// outbox row needs no setting for its meter.
-func (b *Bill) checkMeters(c *config.Config) {
-	known := EventNames(c)
-	for lane := range c.Lanes {
-		known = ledger.Names(known, c.Account(lane).Meters)
-	}
-	for _, l := range b.Lines {
-		if meant := setting.Nearest(l.Meter, known); meant != "" && !slices.Contains(known, l.Meter) {
-			b.lacks("%s of customer %q is for the meter %q, which the settings lack: did you mean %s? "+
-				"If the provider has both, add this one to the settings", l.Quantity, l.Customer, l.Meter, meant)
-		}
-	}
 }

@@ -7,7 +7,8 @@ DECLARE
 BEGIN
     DELETE FROM weir.cutovers WHERE isfinite(at) OR tenant_key <> '';
     DELETE FROM weir.usage_partitions WHERE newest IS NOT NULL;
-    UPDATE weir.usage_partitions SET rows = 0, value = 0, proof = NULL, drift = NULL, drift_at = NULL;
+    UPDATE weir.usage_partitions SET rows = 0, value = 0, proof = NULL, drift = NULL, drift_at = NULL,
+                                     nulls = '{}', odd_keys = '[]';
     FOR round IN 1..3 LOOP -- triggers note some of it in other tables
         filled := '{}';
         FOR relation IN
