@@ -73,6 +73,8 @@ type Trouble struct {
 	Since time.Time `json:"since"`
 	Error string    `json:"error"` // with DETAIL and HINT
 	Fix   string    `json:"fix,omitempty"`
+	// SQLState is the code of the latest error, or "" if that error isn't Postgres's.
+	SQLState string `json:"sqlstate,omitempty"`
 
 	err    error     // the latest error
 	last   time.Time // when the step last failed; while one step fails, others may not be tried
@@ -136,6 +138,7 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	defer t.mu.Unlock()
 	now, at := time.Now(), stepKey{lane, step}
 	trouble := Trouble{Lane: lane, Step: step, Since: now, Error: pgerr.Text(err), Fix: pgerr.Fix(err), err: err, last: now}
+	trouble.SQLState = pgerr.State(err)
 	if known, ok := t.open[at]; ok {
 		trouble.Since = known.Since
 	}
@@ -150,6 +153,7 @@ func (t *troubles) failed(log *slog.Logger, lane string, step Step, what string,
 	// No claim is tried until a sweep works, so keep the claim's trouble up to date with the sweep's error.
 	if waits, ok := t.open[stepKey{lane, StepClaim}]; ok && step == StepSweep {
 		waits.Error, waits.Fix, waits.last = trouble.Error, trouble.Fix, now
+		waits.SQLState = trouble.SQLState
 		t.open[stepKey{lane, StepClaim}] = waits
 	}
 	kind := pgerr.Kind(err) // one cause may affect several steps

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -75,6 +76,7 @@ func TestReadersSeeNoMaskedValue(t *testing.T) {
 		s.reader().get(path).is(403)
 	}
 	s.reader().post("/previews", "of", "act=requeue&payload=email%3Da").is(403)
+	s.reader().post("/decisions", "of", "do=replace&field=meter&items="+url.QueryEscape("id=1&payload=email%3Da"), "value", "m").is(403)
 
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)
 		VALUES ('t', 'm', 'events', 'test', '1', jsonb_build_object('weir_body', '{"email": "ada@example.com"}'))`)
@@ -116,18 +118,58 @@ func TestReadersSeeNoQuoteOfAMaskedValue(t *testing.T) {
 	}
 }
 
-// What is above the items fits in two screens.
+// Each reason is told once, however many there are.
+func TestQueueShowsEachReasonOnce(t *testing.T) {
+	s := newStripeSite(t)
+	codes := []string{"meter_inactive", "meter_unknown", "timestamp_invalid"}
+	for i, code := range codes {
+		s.stage(6-i, code[:7], code)
+	}
+	page := s.get("/queue").has("6 items are quarantined", "5 items are quarantined", "4 items are quarantined", "15 seat_minutes")
+	for _, code := range codes {
+		reason := admin.ReasonFor(machine.Quarantined, code)
+		if strings.Count(page.Text, reason.Words) != 1 || strings.Count(page.Text, reason.Mend) != 1 {
+			t.Errorf("want the words and the advice of %s once in:\n%s", code, page.Text)
+		}
+	}
+}
+
+func TestMostUrgentReasonComesFirst(t *testing.T) {
+	s := newStripeSite(t)
+	s.stage(1, "a", "")
+	s.doubt(1)
+	s.stage(5, "a", "meter_inactive")
+	s.get("/queue").has("Why items wait Now: 1 item is uncertain")
+}
+
+// The first item begins on a phone's first screen, however long the advice is. On a desktop, the advice needs no click.
 func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	s := newStripeSite(t)
 	tab := s.tab()
-	s.stage(6, "a", "meter_inactive")
+	s.stage(6, "a", "meter_unknown")
 	s.stage(4, "b", "timestamp_invalid")
 	s.check(tab, "/queue")
-	tab.Window(phoneWidth, phoneHeight, "light")
-	var top float64
-	if tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top); top > 2*phoneHeight {
+	firstItem := func(advice string) (top float64) {
+		tab.Open(s.url("/queue"))
+		tab.Look(1440, "light")
+		tab.Wait(advice)
+		tab.Window(phoneWidth, phoneHeight, "light")
+		tab.Until(fmt.Sprintf(`!document.body.innerText.includes(%q)`, advice))
+		tab.Eval(`document.querySelector("#ticked tbody tr").getBoundingClientRect().top + scrollY`, &top)
+		t.Logf("the first item is %.0f pixels down", top)
+		return top
+	}
+	top := firstItem("If the name is mistyped")
+	if top > phoneHeight {
 		t.Errorf("the first item is %.0f pixels down", top)
 	}
-	t.Logf("the first item is %.0f pixels down", top)
+	s.post("/decisions", s.confirmation("/decisions", "do=pause&lane=stripe")...).has("Done.")
+	s.stage(1, "c", "")
+	if more := firstItem("Preview: resume") - top; more > phoneHeight/3 {
+		t.Errorf("another problem takes %.0f pixels", more)
+	}
 	shoot(tab, "queue-of-ten")
+	tab.ClickBeside("meter_unknown", "How to fix it")
+	tab.Wait("If the name is mistyped", "Preview: requeue 6")
+	shoot(tab, "queue-of-ten-open")
 }

@@ -55,6 +55,9 @@ func (b *book) bill() *Bill {
 			!slices.ContainsFunc(b.line.Causes, isNoted)
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
+	if (bill.NoInvoice != "" || bill.Unseen) && !bill.Free() {
+		bill.Notes = slices.Insert(bill.Notes, 0, b.step())
+	}
 	return bill
 }
 
@@ -74,6 +77,15 @@ func (b *book) noteProspect(bill *Bill) {
 	case p.Unseen() && bill.CalendarMonth && bill.Open:
 		bill.Unseen = true
 	}
+}
+
+// step says what to do about usage that no invoice awaits.
+func (b *book) step() string {
+	text := "What to do: " + b.prospect.Step()
+	if slices.ContainsFunc(b.lines, func(l *line) bool { return l.Invoice == "" && l.Unsettled }) {
+		text += " The queue has the choices for what is unbilled by now."
+	}
+	return text
 }
 
 // days returns the days up to today or to the latest usage, with their hours.

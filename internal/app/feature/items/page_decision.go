@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/admin"
+	"github.com/weir-relay/weir/internal/app/event"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/web"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
@@ -130,8 +132,8 @@ func (c *site) confirmedBefore(ctx context.Context, token string) string {
 
 // backToButton answers a GET of an address that only takes forms, as after signing in again.
 func (c *site) backToButton(r *http.Request) (*web.View, error) {
-	if r.URL.Query().Get("from") == "controls" {
-		return &web.View{Redirect: c.Link("/controls")}, nil
+	if from := r.URL.Query().Get("from"); from == "controls" || from == "event" {
+		return &web.View{Redirect: c.Link("/" + from)}, nil
 	}
 	return &web.View{Redirect: c.Link("/queue")}, nil
 }
@@ -150,6 +152,13 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 		p.Answer = problem.AnswerOf(key)
 		p.From = "Queue"
 	}
+	if key == correctItems.Key() {
+		p.Answer = correctItems
+	}
+	if key == event.Button.Key() {
+		p.Answer = event.Button
+		p.From = "Event"
+	}
 	if p.Answer == nil {
 		return nil, web.BadRequest("The console has no action %q.", key)
 	}
@@ -159,14 +168,34 @@ func (c *site) readDecision(r *http.Request) (*decisionPage, error) {
 	if p.Answer.Asks != "" && r.PostForm.Has("value") {
 		p.Args[p.Answer.Asks] = strings.TrimSpace(r.PostForm.Get("value"))
 	}
-	p.Command = c.features.Answering(p.Answer, p.Args)
-	if p.Answer == delivery.ChangeCustomer {
+	if err := c.checkSelection(r, p.Args["items"]); err != nil {
+		return nil, err
+	}
+	switch p.Answer {
+	case delivery.ChangeCustomer:
 		p.Command = changeCustomerCommand()
+	case correctItems:
+		p.Command = correctItemsCommand()
+	default:
+		p.Command = c.features.Answering(p.Answer, p.Args)
 	}
 	if p.Command == nil {
 		return nil, web.BadRequest("The console has no command for %q.", key)
 	}
 	return p, nil
+}
+
+// checkSelection refuses a decision's filter of items that the request's user may not use.
+func (c *site) checkSelection(r *http.Request, items string) error {
+	if items == "" {
+		return nil
+	}
+	var f inspect.Filter
+	if err := addAddress(&f, items); err != nil {
+		return web.BadRequest("The form can't be read: %v.", err)
+	}
+	_, err := c.filter(r, admin.FilterValues(f))
+	return err
 }
 
 // formOf returns the field "of" that gives an answer.

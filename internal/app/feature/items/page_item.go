@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -20,10 +21,12 @@ type itemPage struct {
 	Fate    admin.Fate
 	Resent  string
 	Failure string
+	Earlier int64    // see admin.Item.WaitsFor
 	Advice  []string // the lines of weir show
 	Story   []storyPart
 	Life    *lifeLine // nil unless time decides whether sending it again is safe
 	Offers  offers
+	Steps   []step // that correct the item
 	Intent  string
 }
 
@@ -51,13 +54,25 @@ func (c *site) item(r *http.Request) (*web.View, error) {
 		Fate:    it.Fate,
 		Advice:  it.Next,
 		Failure: it.LastFailure(),
+		Earlier: it.WaitsFor,
 		Resent:  it.Resent, Story: storyParts(it.Story), Offers: offersFor(it.Record), Intent: c.payloadFor(r, it.Payload),
 	}
 	if it.State == machine.Accepted && it.Fate == admin.Delivered && !it.CarriesUsage && !admin.HasUsage(it.Record) {
 		p.Offers.Acts = append(p.Offers.Acts, offer{Act: admin.Replay.Name})
 	}
+	if it.WaitsFor != 0 { // a retry wouldn't let it pass the earlier item
+		p.Offers.Acts = slices.DeleteFunc(p.Offers.Acts, func(o offer) bool { return o.Act == admin.Retry.Name })
+	}
+	if why := p.Waits(); why != nil {
+		for _, m := range why.Remedies() {
+			if m.Field != "" {
+				p.Steps = append(p.Steps, correctionStep(m, url.Values{"id": {fmt.Sprint(id)}}))
+			}
+		}
+	}
 	if web.GlanceOf(r).ReadOnly {
 		p.Offers = offers{}
+		p.Steps = nil
 	}
 	p.Life = newLifeLine(it, c.Read.Settings.Promises(it.Exporter))
 	return &web.View{Title: fmt.Sprint("Item ", id), Data: p, Live: "main"}, nil
@@ -101,10 +116,15 @@ func (p *itemPage) Title() string {
 	if strings.HasPrefix(p.Advice[0], admin.OffInvoice) {
 		says = "was accepted by the provider, but is on no invoice."
 	}
+	if strings.HasPrefix(p.Advice[0], admin.MaybeOffInvoice) {
+		says = "was accepted by the provider, but may get on no invoice."
+	}
 	if p.Replaced {
 		says = "is replaced: another item stands for it."
 	} else if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
+	} else if p.Earlier != 0 {
+		says = fmt.Sprintf("waits for item %d.", p.Earlier)
 	} else if p.LeaseExpired() {
 		says = "waits for a relay to take it over."
 	} else if why := p.Waits(); why != nil {
