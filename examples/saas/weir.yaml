@@ -7,10 +7,7 @@ usage:
   keep_windows: 400d # how long weir can explain a bill; it never deletes rows of your tables
   # What becomes of usage that no invoice can take: waive, carry or ask. Amounts are cents.
   unbilled:
-    unprorated: waive up to 500
-    uninvoiced: waive up to 500
-    dropped: waive up to 500
-    late: waive up to 500
+    default: waive up to 500
   # After a change, weir migrate up makes a database agree.
   tables:
     requests:

@@ -42,7 +42,7 @@ func TestInitAsks(t *testing.T) {
 	const endOfInput = "\x04"
 	for _, step := range []struct{ typed, shown, tables string }{
 		{endOfInput, "--old-job yes below", ""},
-		{"maybe\ny\nyes\nNo\nyes\nno\nyes\nno\n", "--unprorated waive --uninvoiced carry --dropped waive --old-job yes --apply", ""},
+		{"maybe\ny\nyes\nNo\nyes\nno\nyes\nno\n", "--unprorated waive --uninvoiced carry --dropped waive --void ask --old-job yes --apply", ""},
 		{"no\nno\nyes\nno\nyes\nno\nyes\n", "void: waive", "requests"},
 	} {
 		if shown := c.atTerminal(step.typed, "init"); !strings.Contains(shown, step.shown) {

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-relay/weir/internal/app/kit"
 )
 
-// The help lists first the few commands that everybody needs.
+// The help lists first the ten commands of daily use.
 const daily = "daily"
 
-var dailyCommands = []string{"init", "migrate", "run", "status", "doctor", "explain", "console"}
+var dailyCommands = []string{"init", "migrate", "run", "status", "doctor", "explain", "console", "queue", "show", "invoices"}
 
 // root returns all commands, and notes the checks and desks of the features in a.
 func root(a *kit.App) *cobra.Command {

@@ -43,8 +43,7 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	if len(now.Usage.Meters) == 0 && !slices.ContainsFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "unbilled" }) {
 		usual = smallAmounts
 	}
-	choices := Flags("unprorated", cmp.Or(p.Unprorated, usual), "uninvoiced", cmp.Or(p.Uninvoiced, usual),
-		"dropped", cmp.Or(p.Dropped, usual), "late", usual, "void", p.Void)
+	choices := Flags("default", usual, "unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced, "dropped", p.Dropped, "void", p.Void)
 	for pair := range slices.Chunk(choices, 2) {
 		unbilled := entry(usage, "unbilled", "What becomes of usage that no invoice can take: waive, carry or ask. Amounts are cents.")
 		set(unbilled, pair[0], pair[1], "")

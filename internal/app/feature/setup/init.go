@@ -162,7 +162,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	choose(&given.Unprorated, "change a price without proration", "carry")
 	choose(&given.Uninvoiced, "cancel a subscription without an invoice", "carry")
 	choose(&given.Dropped, "move a subscription in classic billing mode to a higher price", "waive up to 0")
-	choose(&given.Void, "void an invoice", "")
+	choose(&given.Void, "void an invoice", "ask")
 	p, err := s.plan(ctx, given)
 	if err != nil {
 		return err
