@@ -75,6 +75,10 @@ func refundsInTheConsole(t *testing.T, chromium *browser.Browser, width int64, r
 	p.confirms("Refund", "the request had failed", "Done.")
 	p.Click("Back to the event")
 	shows("done", "A refund of 250 tokens was recorded")
+	if strings.Contains(p.Text(), "Sent as") {
+		p.Click("item 1")
+		shows("item", "Its invoice and refund")
+	}
 	stop()
 	(<-done).wants(exitOK)
 

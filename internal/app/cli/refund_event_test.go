@@ -248,3 +248,23 @@ func TestOnlyBilledEventsOfSumsAndCountsAreRefunded(t *testing.T) {
 		t.Errorf("want 1 call at Stripe, got %+v", billed)
 	}
 }
+
+// One large event was billed before the meter had a limit, and the other is held by it.
+func TestLargeEventIsRefundedOnlyIfItWasBilled(t *testing.T) {
+	pgtest.Long(t)
+	inBothWays(t, func(d *invoicedDay, record recorder, _ string) {
+		record(d, 26*time.Hour, "a", "billed", 5000)
+		record(d, 26*time.Hour, "a", "usual", 70)
+		d.workAt(27 * time.Hour)
+		d.configure("usage: {meters: {tokens: {dimensions: [model], max_value: 1000}}}")
+		d.run("run", "--once")
+		record(d, 26*time.Hour, "a", "held", 6000)
+		d.run("run", "--once")
+		d.run(refundOf("held")...).wants(exitFailed, "on no invoice yet", "Nobody has paid")
+		d.yes(refundOf("billed")...).wants(exitOK, "The refund of 5,000 tokens is recorded")
+		d.workAt(28 * time.Hour)
+		if got := d.invoicedInAll()["cus_a"]; got != 70 {
+			d.t.Errorf("want 70 tokens on the invoices, got %d", got)
+		}
+	})
+}

@@ -34,6 +34,9 @@ type row struct {
 	Aggregate     string // "" if the meter is unknown
 	Refunded      decimal.Decimal
 	RefundedAt    *time.Time
+	// LargeID and LargeState are those in weir.large_events, if max_value keeps the row from its window.
+	LargeID    int64
+	LargeState string
 }
 
 // quantity returns what the row adds to a sum or count.
@@ -126,6 +129,14 @@ func (e *Event) readWindow(ctx context.Context, r *row) error {
 		e.stand(Waiting, "The event is on no invoice, because `usage.meters` has no meter "+e.Meter+".")
 		e.refuse("Nothing of this meter is billed. `weir queue` says how to bill its usage or give it up.")
 		return nil
+	}
+	switch r.LargeState {
+	case "waiting":
+		e.stand(Waiting, "The event is on no invoice yet: it exceeds the meter's `max_value`, and waits for a person.")
+		e.refuse(fmt.Sprintf("Nobody has paid for this event. To give it up, run `weir usage settle --why max_value --id %d --dismiss`.", r.LargeID))
+	case "dismissed":
+		e.stand(Unbilled, "The event isn't billed: it exceeds the meter's `max_value`, and a person has given it up.")
+		e.refuse("Nobody has paid for this event.")
 	}
 	if other, has := otherCorrections[r.Aggregate]; has {
 		e.refuse(fmt.Sprintf("The meter %s bills %s, so one event has no amount to refund. %s", e.Meter, other.bills, other.instead))

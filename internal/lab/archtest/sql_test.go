@@ -55,6 +55,7 @@ var owners = []struct {
 	{"internal/delivery/subscription", "", "it moves its cursor, and enqueues the items of the rows in the same transaction"},
 	{"internal/app/monitor", "", "it keeps rollups, events and audits, and only reads the other tables"},
 	{"internal/app/explain", "", "it only reads, to lead from a customer's usage to its invoice"},
+	{"internal/app/event", "", "it finds one event of usage, and enqueues its refund"},
 	{"internal/delivery/purpose", "relays", "it only reads the types of the lanes, from there and from weir.home"},
 	{"internal/delivery/purpose", "meters", "it only reads which lanes carry usage"},
 	{"internal/delivery/due/arrivals", "", "it only reads ids, to tell the lanes where to look"},
