@@ -263,6 +263,9 @@ func TestLargeEventIsRefundedOnlyIfItWasBilled(t *testing.T) {
 		d.run(refundOf("held")...).wants(exitFailed, "on no invoice yet", "Nobody has paid")
 		d.yes(refundOf("billed")...).wants(exitOK, "The refund of 5,000 tokens is recorded")
 		d.workAt(28 * time.Hour)
+		if export := d.run("explain", "cus_a", "--items", "--csv"); strings.Contains(export.stdout, ",held,") {
+			d.t.Errorf("the customer's file has the event that isn't billed:\n%s", export.stdout)
+		}
 		if got := d.invoicedInAll()["cus_a"]; got != 70 {
 			d.t.Errorf("want 70 tokens on the invoices, got %d", got)
 		}

@@ -15,6 +15,8 @@ WITH claims AS MATERIALIZED (
                AND at BETWEEN (SELECT min(lower(times)) FROM claims) AND (SELECT max(upper(times)) FROM claims)
                AND pg_visible_in_snapshot(xact, (SELECT snapshot FROM weir.cursors WHERE source = $6))
                AND pg_visible_in_snapshot(xact, (SELECT since FROM weir.cursors WHERE source = $6)) IS NOT TRUE
+               AND (tenant_key::text COLLATE "C", meter::text COLLATE "C", at, value::numeric)
+                   NOT IN (SELECT tenant_key, meter, at, value FROM weir.large_events WHERE state <> 'billed')
             OFFSET 0) u
       JOIN claims c ON (c.tenant_key, c.meter) = (u.tenant_key, u.meter) AND u.at <@ c.times
 )

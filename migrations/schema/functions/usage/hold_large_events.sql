@@ -52,7 +52,8 @@ BEGIN
             SELECT ARRAY[a.id, b.id] INTO pair
               FROM (SELECT * FROM there WHERE value < 0 OFFSET 0) a, there b
              WHERE b.value > 0 AND (a.waits OR b.waits) AND abs(a.value + b.value) <= place.max_value
-             ORDER BY a.waits AND b.waits DESC, abs(a.value + b.value)
+             ORDER BY a.value + b.value = 0 DESC, -- the refund of a billed event mustn't release another one
+                      a.waits AND b.waits DESC, abs(a.value + b.value)
              LIMIT 1;
             EXIT WHEN pair IS NULL;
             PERFORM weir.decide_large_event(e, bill => true) FROM weir.large_events e WHERE id = ANY (pair) AND state <> 'billed';
