@@ -125,8 +125,7 @@ var reasons = map[string]Reason{
 	"dimension_limit": elsewhere.has("Its customer has too many combinations of dimensions on the meter", "Send it without dimensions, or to another meter, with weir replace. If Stripe allows you more, raise max_combinations and requeue it",
 		answer{"replace", `--payload '{"dimensions":null}'`, "bill it without its dimensions"}, sendAsItIs),
 	"max_value": elsewhere.has("Its value exceeds the meter's max_value", "If the quantity is real, bill it with weir requeue. Otherwise send the right one with weir replace, or give it up with weir abandon",
-		answer{"requeue", "", "only if the quantity is real"}, answer{"replace", `--payload '{"value":"…"}'`, "write the right quantity for …"},
-		answer{"abandon", "", "if nothing was used"}),
+		answer{"requeue", "", "only if the quantity is real"}, answer{"replace", `--payload '{"value":"…"}'`, "write the right quantity for …"}),
 	"invalid_value": inSettings.has("Its value isn't one that the meter takes", mendEither, asIsOrFixed...),
 
 	"no_customer": inMeter.has("The meter finds no customer in it", mendEither, asIsOrFixed...),

@@ -12,16 +12,16 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/machine"
 )
 
 // The codes of its outcomes.
 const (
-	Exceeded = "max_value"        // also the basis of the item's requeue in weir.operations
+	Exceeded = "max_value"        // the item is quarantined
 	Unread   = "max_value_unread" // the item is tried again
 )
 
@@ -30,9 +30,6 @@ type Limits struct {
 	DB      machine.DB
 	ByMeter map[string]decimal.Decimal // by the provider's name of the meter
 }
-
-const approvedSQL = `
-SELECT EXISTS (SELECT FROM weir.operations WHERE item_id = $1 AND action = 'requeue' AND basis = '` + Exceeded + `')`
 
 // Hold returns the outcome of an item that must not be sent with this value, and otherwise nil.
 //
@@ -46,7 +43,7 @@ func (l Limits) Hold(ctx context.Context, item *machine.Item, meter, value strin
 	if quantity, err := decimal.NewFromString(value); err != nil || quantity.Abs().LessThanOrEqual(limit) {
 		return nil // a cancellation has no value
 	}
-	approved, err := fetch.Value[bool](ctx, l.DB, "look whether a person has approved its value", approvedSQL, item.ID)
+	approved, err := onpurpose.ValueApproved(ctx, l.DB, item.ID)
 	if err != nil {
 		return &exporter.Outcome{
 			Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, Code: Unread, Detail: sanitize.Detail(err.Error()),

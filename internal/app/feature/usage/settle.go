@@ -33,7 +33,7 @@ then bills those once, or bills both ways and never asks again.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
   weir usage settle --why forgotten --tenant acme
-  weir usage settle --why max_value --id 17 --dismiss
+  weir usage settle --why max_value --id 494942964905737551 --dismiss
   weir usage settle --why two_subscriptions --customer cus_42 --dismiss
   weir usage settle --why two_ways --meter tokens --events same`,
 		Confirm: action.Signed,
@@ -129,7 +129,7 @@ func printLargeEvents(w kit.Text, events []follow.LargeEvent) {
 	w.Say("The largest events:")
 	t := w.Table("ID", "TENANT", "METER", "VALUE", "TIME", "KEY")
 	for _, e := range events {
-		t.Row(e.ID, e.Tenant, e.Meter, e.Value, kit.Time(e.At), e.Key)
+		t.Row(e.ID, e.Tenant, e.Meter, e.Value, kit.Time(e.At), cmp.Or(e.Key, "–"))
 	}
 	t.Print()
 }
