@@ -11,7 +11,7 @@ import (
 // Two databases have an event with the id. The button refunds the one that it stands beside.
 func TestEventIsRefundedInItsOwnDatabase(t *testing.T) {
 	eu, us := pgtest.Migrated(t), pgtest.Migrated(t)
-	s := siteOn(t, "", fmt.Sprintf("databases:\n  eu: {url: %q}\n  us: {url: %q}\n", eu.URL(), us.URL()), "http.console.redact=[user]")
+	s := siteOn(t, "", fmt.Sprintf("databases:\n  eu: {url: %q}\n  us: {url: %q}\n", eu.URL(), us.URL()), "http.console.redact=user")
 	for db, value := range map[*pgtest.DB]int{eu: 250, us: 40} {
 		db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('tokens', 'sum', 'test')`)
 		db.Exec(t, `SELECT weir.record_usage('cus_' || $1::int, 'tokens', $1::int, 'req-1', dimensions => '{"user": "ann"}')`, value)
