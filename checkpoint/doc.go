@@ -1,6 +1,6 @@
-// Package checkpoint remembers how far a relay has read the WAL, and how many items were in each state at exactly that
-// position. So a relay continues where the last one has stopped, and knows its backlog without counting the table. The
-// package is public for programs that embed a relay.
+// Package checkpoint, for embedding, remembers how far a relay has read the WAL, and how many items were in each state
+// at exactly that position. So a relay continues where the last one has stopped, and knows its backlog without counting
+// the table.
 //
 // A relay maintains its checkpoint by itself, as one row of weir.checkpoints, and your program can read it with [Load].
 // The relay connects a [Counter] to its replication stream like this:

@@ -1,13 +1,13 @@
-// Package machine is the state machine of an outbox item, and the only code that changes an item's state. It is public
-// for programs that embed a relay.
+// Package machine, for embedding, is the state machine of an outbox item, and the only code that changes an item's
+// state.
 //
 //	store := machine.NewStore(pool, machine.DefaultPolicy())
 //	items, err := store.Sweep(ctx, machine.Claimer{Exporter: "stripe", Owner: "me"}, 0, 100) // T1
 //	…send them…
 //	accepted, err := store.Accept(ctx, acceptances) // T2
 //
-// Such a program needs only Item, Record, State, Policy and Order. The relay calls Store, whose methods are the
-// transitions (T0 to T17 in Table) and the queries that a relay runs between them:
+// A program that embeds a relay needs only Item, Record, State, Policy and Order. The relay calls Store, whose methods
+// are the transitions (T0 to T17 in Table) and the queries that a relay runs between them:
 //
 //	claiming      Claim, Sweep
 //	settling      Accept, Retry, Doubt, Reject, Quarantine

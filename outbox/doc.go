@@ -1,4 +1,4 @@
-// Package outbox lets an application write messages and billable events into weir's outbox table, in the application's
+// Package outbox, for applications, writes messages and billable events into weir's outbox table, in the application's
 // own transaction. A relay sends them after the commit. Below, such an application is called a producer.
 //
 //	receipts, err := outbox.Enqueue(ctx, tx, outbox.Item{

@@ -1,6 +1,6 @@
-// Package replication reads weir's logical replication slot. It tells a Handler of every change of weir.deliveries,
-// about a millisecond after the commit, so that a relay knows which items to look at. It is public for programs that
-// embed a relay, and such a program needs only Config.
+// Package replication, for embedding, reads weir's logical replication slot. It tells a Handler of every change of
+// weir.deliveries, about a millisecond after the commit, so that a relay knows which items to look at. A program that
+// embeds a relay needs only Config.
 //
 //	stream := replication.New(replication.Config{URL: url}, handler, positions)
 //	err := stream.Run(ctx) // nil once ctx has ended, otherwise a *PermanentError

@@ -1,4 +1,4 @@
-// Package gormoutbox lets an application enqueue items in a GORM transaction. Only programs that import this package
+// Package gormoutbox, for applications, enqueues items in a GORM transaction. Only programs that import this package
 // are linked with GORM.
 //
 //	err := db.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
