@@ -35,7 +35,7 @@ func TestUnknownNamesOnTheCommandLine(t *testing.T) {
 		"list --filter purchaser=a":             `there is no filter "purchaser"`,
 		"swordfish":                             "has no command (redacted: 9 characters)\n",
 		"upgrade":                               `has no command "upgrade". To upgrade, run the new program's weir doctor`,
-		"refund":                                `has no command "refund". To take usage back`,
+		"refund":                                `has no command "refund". To refund one event`,
 		"refund-swordfish":                      "has no command (redacted: 16 characters)\n",
 		"config show usage.merge_after":         `"usage.merge_after"`,
 		"status --set reconcile.reads_per_hour": `--set "reconcile.reads_per_hour": write key=value`,
