@@ -15,7 +15,7 @@ CREATE INDEX CONCURRENTLY packed_identities_newest_idx ON weir.packed_identities
 ALTER TABLE weir.meters ADD COLUMN IF NOT EXISTS max_value numeric;
 COMMIT;
 DROP INDEX CONCURRENTLY IF EXISTS weir.waiting_usage_large_idx;
-CREATE INDEX CONCURRENTLY waiting_usage_large_idx ON weir.waiting_usage (reason)
+CREATE INDEX CONCURRENTLY waiting_usage_large_idx ON weir.waiting_usage (id)
         WHERE reason = ANY (ARRAY['max_value', 'max_value_billed', 'max_value_dismissed']);
 
 ALTER TABLE weir.usage_partitions

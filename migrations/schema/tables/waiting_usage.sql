@@ -32,7 +32,7 @@ CREATE INDEX waiting_usage_data_idx ON weir.waiting_usage USING hash (data);
 
 CREATE INDEX waiting_usage_key_idx ON weir.waiting_usage USING hash ((usage ->> 'key') COLLATE "C");
 
-CREATE INDEX waiting_usage_large_idx ON weir.waiting_usage (reason)
+CREATE INDEX waiting_usage_large_idx ON weir.waiting_usage (id)
         WHERE reason = ANY (ARRAY['max_value', 'max_value_billed', 'max_value_dismissed']);
 
 CREATE INDEX waiting_usage_late_idx ON weir.waiting_usage (source) WHERE reason = 'late';
