@@ -19,6 +19,7 @@ type causes struct {
 	lanes map[string]lanes.Lookup
 
 	stays, unknown findings
+	tooLarge       int // the copies among stays that exceed their meter's max_value
 }
 
 // findings counts items by what was found out about them.
@@ -91,6 +92,11 @@ func (c *causes) check(ctx context.Context, r *machine.Record) string {
 
 // checkCopy looks at the corrected copy of an item, if its lane can look items up.
 func (c *causes) checkCopy(ctx context.Context, r *machine.Record) {
+	if why := c.db.exceedsMaxValue(ctx, r); why != "" {
+		c.stays.add(why)
+		c.tooLarge++
+		return
+	}
 	l := c.lane(r.Exporter)
 	if l == nil {
 		return

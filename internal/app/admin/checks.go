@@ -34,6 +34,9 @@ func (d *draft) check(ctx context.Context) error {
 			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?", fmt.Sprintf("Maybe. An earlier attempt or item may have arrived for %s, and abandoning takes nothing back. "+
 				"Look in its destination's records before you send it in another way.", units.Plural(d.Doubtful, "item")), true})
 		}
+		if err := d.corrected(ctx); err != nil {
+			return err
+		}
 	}
 	if len(d.sends.lanes) == 0 {
 		return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/billing/prospect"
 	"github.com/weir-relay/weir/internal/delivery/action"
+	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -29,6 +30,7 @@ type draft struct {
 
 	originals []int64    // of the items that would be sent again
 	keyed     keyedItems // those that would be sent, now or after a hold
+	large     []int64    // those that are quarantined for their meter's max_value
 }
 
 func newDraft(db *Database, q Request) *draft {
@@ -62,6 +64,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 	}
 	if result.Problem != "" {
 		return
+	}
+	if deref(r.QuarantineReason) == maxvalue.Exceeded {
+		d.large = append(d.large, r.ID)
 	}
 	if MayBeBilled(r) {
 		d.Doubtful++

@@ -193,6 +193,8 @@ type Group struct {
 	value   string           // likewise
 	byLane  map[string]int64 // divides Items
 	usage   []unbilled.Part  // of all its items that are still owed; only an Overview sets it
+
+	corrected string // names its items whose correction is billed already; likewise
 }
 
 // Filter selects the group's items.

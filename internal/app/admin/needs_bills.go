@@ -23,6 +23,11 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	}
 	add := func(n problem.Case, groups ...Group) {
 		n.Unbilled = slices.ContainsFunc(groups, f.unbilled)
+		for _, g := range groups {
+			if g.corrected != "" {
+				n.Text += " " + g.corrected
+			}
+		}
 		all = append(all, f.withDeadline(n.As(queueSeverity(groups)), s, groups))
 	}
 	g, rest := queue.Groups[0], queue.Groups[1:]

@@ -93,6 +93,7 @@ func (db *Database) Replace(ctx context.Context, names []string, f inspect.Filte
 	if err := d.inTime(ctx); err != nil {
 		return nil, err
 	}
+	d.promiseNoLargeCopy()
 	d.Ready = len(ready)
 	d.Again = d.causes.stays.items
 	out.Checks = d.Checks

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/delivery"
+	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
@@ -87,6 +88,11 @@ func (db *Database) noteUsage(ctx context.Context, f *Flow, waiting *Waiting) er
 		}
 		p.Share = unbilled.Share{Tenant: i.Tenant, Customer: i.Customer, Quantity: unbilled.QuantityOf(i.Amount), Rows: i.Count}
 		g.usage = append(g.usage, p)
+	}
+	if g := owed[[2]string{string(machine.Quarantined), maxvalue.Exceeded}]; g != nil {
+		found, err := unbilled.CorrectedItems(ctx, db, nil, unbilled.ForProblem)
+		g.corrected = unbilled.CorrectedWords(found)
+		return err
 	}
 	return nil
 }

@@ -34,9 +34,11 @@ type row struct {
 	Aggregate     string // "" if the meter is unknown
 	Refunded      decimal.Decimal
 	RefundedAt    *time.Time
-	// LargeID and LargeState are those in weir.large_events, if max_value keeps the row from its window.
+	// LargeID and LargeState are those in weir.large_events, if max_value has held the row. That view has no event_id, so
+	// the state is "mixed" if several events look like the row, and only some of them are billed.
 	LargeID    int64
 	LargeState string
+	Exceeds    bool // its value exceeds the max_value that the meter has now
 }
 
 // quantity returns what the row adds to a sum or count.
@@ -130,11 +132,19 @@ func (e *Event) readWindow(ctx context.Context, r *row) error {
 		e.refuse("Nothing of this meter is billed. `weir queue` says how to bill its usage or give it up.")
 		return nil
 	}
-	switch r.LargeState {
-	case "waiting":
+	switch {
+	case r.Exceeds && !r.Counted:
+		e.stand(Waiting, "The event is on no invoice yet: no relay has counted it, and it exceeds the meter's `max_value`.")
+		e.refuse("Nobody has paid for this event. Once it is counted, `weir queue` says how to bill it or give it up.")
+	case r.LargeState == "mixed":
+		e.stand(Waiting, "weir can't tell whether the event is billed: several events above the meter's `max_value` have the same "+
+			"tenant, time, dimensions and value, and only some of them are billed.")
+		e.refuse("A refund could give back what nobody has paid. To take back one that is billed, let the application record its " +
+			"negative value with the same time and dimensions. Then bill that correction, as `weir queue` says.")
+	case r.LargeState == "waiting":
 		e.stand(Waiting, "The event is on no invoice yet: it exceeds the meter's `max_value`, and waits for a person.")
 		e.refuse(fmt.Sprintf("Nobody has paid for this event. To give it up, run `weir usage settle --why max_value --id %d --dismiss`.", r.LargeID))
-	case "dismissed":
+	case r.LargeState == "dismissed":
 		e.stand(Unbilled, "The event isn't billed: it exceeds the meter's `max_value`, and a person has given it up.")
 		e.refuse("Nobody has paid for this event.")
 	}

@@ -33,8 +33,8 @@ var largeEvents = problem.Topic{Check: "usage", Button: topic.Button, Path: topi
 
 var largeEventsReason = reason{general: cause{
 	what: "events exceed their meter's max_value",
-	advice: "Bill an event only if its quantity is real. If it is a row of a followed table and wrong, correct the row: weir " +
-		"then bills the right quantity by itself. Dismiss any other wrong event, and record what was really used as a new one.",
+	advice: "Bill an event only if its quantity is real, or together with its correction. If it is a row of a followed table and " +
+		"wrong, correct the row first. Dismiss any other wrong event, and record what was really used as a new one.",
 }}
 
 // LargeEvent is an event that waits, since it exceeds its meter's max_value.
@@ -61,17 +61,26 @@ SELECT id, tenant_key, meter, trim_scale(value)::text, at, coalesce(key, '')
 
 // LargestEvents returns the largest of the selected events that wait, among those of the tenants who pay for some usage.
 func (s Selection) LargestEvents(ctx context.Context, db fetch.DB, usage []Waiting) ([]LargeEvent, error) {
-	var tenants []string
+	var until *time.Time
+	if !s.Until.IsZero() {
+		until = &s.Until
+	}
+	return fetch.Structs[LargeEvent](ctx, db, "read the events that exceed max_value", largeEventsSQL, payingTenants(usage), s.ID, until, mostEvents)
+}
+
+// Corrected returns sentences about the selected events whose correction is billed already, or "".
+func (s Selection) Corrected(ctx context.Context, db fetch.DB, usage []Waiting, depth unbilled.Depth) (string, error) {
+	found, err := unbilled.CorrectedEvents(ctx, db, payingTenants(usage), s.ID, depth)
+	return unbilled.CorrectedWords(found), err
+}
+
+func payingTenants(usage []Waiting) (tenants []string) {
 	for _, w := range usage {
 		if !w.Free {
 			tenants = append(tenants, w.Tenant)
 		}
 	}
-	var until *time.Time
-	if !s.Until.IsZero() {
-		until = &s.Until
-	}
-	return fetch.Structs[LargeEvent](ctx, db, "read the events that exceed max_value", largeEventsSQL, tenants, s.ID, until, mostEvents)
+	return tenants
 }
 
 // words describes the event, as in: 5,000 tokens of acme at 2026-03-01 14:00:00 UTC.
@@ -95,6 +104,9 @@ func (b Backlog) largeEventsProblem() problem.Case {
 			units.Plural(count, "event"), b.Usage().Whose(), largest.words())
 		fix = fmt.Sprintf("%s `%s` lists the events and previews their bill. `--id` selects one, and `--dismiss` gives them up.",
 			b.Advice(), b.settleCommand())
+	}
+	if b.Corrected != "" {
+		text += " " + b.Corrected
 	}
 	p := largeEvents.New(fix, "%s", text)
 	p.Subject = problem.Subject{Meter: largest.Meter, Tenant: largest.Tenant}

@@ -124,6 +124,7 @@ type Backlog struct {
 	Cause          string       // selects one of several Decisions; "" for the whole
 	Waiting        []Waiting    // in the order of their causes
 	Events         []LargeEvent // of the reason MaxValue: the largest ones
+	Corrected      string       // likewise: see Selection.Corrected
 }
 
 // Backlogs returns what the followed tables haven't billed. Tables whose usage isn't recorded at all come first.
@@ -146,6 +147,9 @@ func (s Settings) backlogs(ctx context.Context, db fetch.DB, limit int) ([]Backl
 	for _, b := range split(found, func(w Waiting) string { return w.Source + " " + w.Reason }) {
 		if b.Reason == MaxValue {
 			if b.Events, err = (Selection{}).LargestEvents(ctx, db, b.Waiting); err != nil {
+				return nil, err
+			}
+			if b.Corrected, err = (Selection{}).Corrected(ctx, db, b.Waiting, unbilled.ForProblem); err != nil {
 				return nil, err
 			}
 		}

@@ -71,6 +71,9 @@ func (q Quantity) String() string {
 
 // Of writes the quantity of a meter for a sentence. The meter is "" if it isn't known.
 func (q Quantity) Of(meter string) string {
+	if !q.Amount.IsZero() && !q.Refund.IsZero() {
+		return Quantity{Amount: q.Amount, Unknown: q.Unknown}.Of(meter) + " (and " + Quantity{Refund: q.Refund}.String() + ")"
+	}
 	words := q.String()
 	if !q.HasNumber() {
 		words = "an unknown amount"

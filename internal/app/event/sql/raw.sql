@@ -23,12 +23,14 @@ SELECT i.source, i.event_id, u.at IS NOT NULL, coalesce(u.tenant_key, ''), coale
        coalesce(u.at, now()), coalesce(u.dimensions::text, ''), coalesce(u.inserted_at, now()),
        pg_visible_in_snapshot(u.xact, (SELECT snapshot FROM weir.cursors WHERE source = 'usage')) IS TRUE,
        coalesce((SELECT aggregate FROM weir.meters WHERE meter = u.meter AND valid_from <= u.at ORDER BY valid_from DESC LIMIT 1), ''),
-       coalesce(-refund.value, 0), refund.inserted_at, coalesce(large.id, 0), coalesce(large.state, '')
+       coalesce(-refund.value, 0), refund.inserted_at, coalesce(large.id, 0), coalesce(large.state, ''),
+       (abs(u.value) > (SELECT max_value FROM weir.meters WHERE meter = u.meter ORDER BY valid_from DESC LIMIT 1)) IS TRUE
   FROM ids i
   LEFT JOIN LATERAL (SELECT * FROM weir.recorded_event(i.source, i.event_id) OFFSET 0) u ON true
   LEFT JOIN LATERAL (SELECT * FROM weir.recorded_event(weir.refund_source(i.source), i.event_id) OFFSET 0) refund ON true
-  LEFT JOIN LATERAL (SELECT id, state FROM weir.large_events l
+  LEFT JOIN LATERAL (SELECT min(id) FILTER (WHERE state = 'waiting') AS id,
+                            CASE WHEN count(DISTINCT state = 'billed') > 1 THEN 'mixed' ELSE max(state) END AS state
+                       FROM weir.large_events l
                       WHERE (l.source, l.tenant_key, l.meter, l.at, l.value) = ('usage', u.tenant_key, u.meter, u.at, u.value)
-                        AND l.state <> 'billed'
-                      LIMIT 1) large ON true
+                        AND l.dimensions = u.dimensions AND l.key IS NOT DISTINCT FROM u.key) large ON true
  ORDER BY i.event_id, i.source

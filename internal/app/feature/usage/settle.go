@@ -106,6 +106,9 @@ then bills those once, or bills both ways and never asks again.`,
 			if settled.Events, err = chosen.LargestEvents(ctx, a.DB, done.Changes); err != nil {
 				return err
 			}
+			if settled.Corrected, err = chosen.Corrected(ctx, a.DB, done.Changes, unbilled.ForPreview); err != nil {
+				return err
+			}
 		}
 		w := a.Result(done)
 		w.Say("Usage to %s:", verb)
@@ -141,6 +144,9 @@ func printConsequence(w kit.Text, b follow.Backlog, dismiss, done bool) {
 		say("This " + b.Loss() + ".")
 	} else {
 		say("In all, that is " + b.Usage().Words() + ".")
+	}
+	if b.Corrected != "" {
+		say(b.Corrected)
 	}
 	switch {
 	case done:

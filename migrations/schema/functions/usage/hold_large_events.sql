@@ -4,6 +4,9 @@
 -- The correction of a large event is large too. So if two of a sum have the same tenant, time, dimensions and key, and add
 -- up to no more than max_value, both go into their window, and nobody is asked. 1,800,000,000,000 and -1,799,999,998,300
 -- bill 1,700, whether the first has waited, or was billed or dismissed.
+--
+-- Among more than two, weir can't tell which event a correction is for, and a guess could bill one that nobody has approved.
+-- Only an exact negative passes then, and only if the events of that value are all billed, or none is.
 CREATE OR REPLACE FUNCTION weir.hold_large_events(source text, events json)
  RETURNS void
  LANGUAGE plpgsql
@@ -18,6 +21,7 @@ DECLARE
     held  bigint[];
     place record;
     pair  bigint[];
+    alone boolean;
 BEGIN
     WITH given AS MATERIALIZED (
         SELECT * FROM json_populate_recordset(NULL::weir.usage, events)
@@ -43,17 +47,21 @@ BEGIN
           FROM weir.waiting_usage w
          WHERE id = ANY (held) AND usage ->> 'kind' = 'sum'
     LOOP
+        SELECT count(*) = 2 INTO alone
+          FROM weir.waiting_usage
+         WHERE data = place.data AND meter = place.meter AND starts_with(reason, 'max_value');
         LOOP
             WITH there AS MATERIALIZED (
-                SELECT id, reason = 'max_value' AS waits, (usage ->> 'value')::numeric AS value
+                SELECT id, reason = 'max_value' AS waits, reason = 'max_value_billed' AS billed, (usage ->> 'value')::numeric AS value
                   FROM weir.waiting_usage
                  WHERE data = place.data AND meter = place.meter AND starts_with(reason, 'max_value')
             )
             SELECT ARRAY[a.id, b.id] INTO pair
               FROM (SELECT * FROM there WHERE value < 0 OFFSET 0) a, there b
              WHERE b.value > 0 AND (a.waits OR b.waits) AND abs(a.value + b.value) <= place.max_value
-             ORDER BY a.value + b.value = 0 DESC, -- the refund of a billed event mustn't release another one
-                      a.waits AND b.waits DESC, abs(a.value + b.value)
+               AND (alone OR a.waits AND a.value + b.value = 0
+                             AND NOT EXISTS (SELECT FROM there twin WHERE twin.value = b.value AND twin.billed <> b.billed))
+             ORDER BY b.waits DESC
              LIMIT 1;
             EXIT WHEN pair IS NULL;
             PERFORM weir.decide_large_event(e, bill => true) FROM weir.large_events e WHERE id = ANY (pair) AND state <> 'billed';

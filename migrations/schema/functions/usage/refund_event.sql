@@ -53,7 +53,8 @@ BEGIN
       FROM jsonb_build_object('tenant_key', event.tenant_key, 'at', event.at, 'dimensions', event.dimensions, 'key', event.key) place
      WHERE amount > (SELECT max_value FROM weir.meters WHERE meter = event.meter ORDER BY valid_from DESC LIMIT 1)
        AND NOT EXISTS (SELECT FROM weir.waiting_usage w
-                        WHERE w.data = place AND w.meter = event.meter AND w.usage -> 'value' = to_jsonb(amount));
+                        WHERE w.data = place AND w.meter = event.meter AND w.reason = 'max_value_billed'
+                          AND w.usage -> 'value' = to_jsonb(amount));
     RETURN true;
 END
 $function$;
