@@ -150,6 +150,16 @@ func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string
 		return []string{MaybeOffInvoice + ". " + sanitize.Line(p.WhyUninvoiced()), check}, nil
 	case p.Undecided:
 		return []string{"The provider has accepted it, but the invoice differs from the usage of its period, which waits for a decision.", decide}, nil
+	case p.Dropped() && !p.InGap && !p.Finalized:
+		check := command("shows whether an invoice lacks it", "invoices --customer %s", sanitize.Argument(p.Customer))
+		return []string{MaybeOffInvoice + ". " + sanitize.Line(p.WhyChanged()), check}, nil
+	case p.InGap, p.Finalized:
+	case p.Gap != nil && p.Gap.Lasts:
+		why = sanitize.Line(fmt.Sprintf("Customer %s %s.", p.Customer, p.Gap.Why()))
+		return []string{MaybeOffInvoice + ". " + why, sanitize.Line(p.Step())}, nil
+	case p.Unseen() && !p.ReadAt.IsZero():
+		why = sanitize.Line(fmt.Sprintf("weir has seen no subscription of %s.", p.Customer))
+		return []string{MaybeOffInvoice + ". " + why + " " + asOf, sanitize.Line(p.Step())}, nil
 	}
 	return nil, nil
 }
@@ -157,5 +167,5 @@ func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string
 // OffInvoice begins the advice for an accepted item whose usage gets on no invoice.
 const OffInvoice = "The provider has accepted it, but no invoice bills it"
 
-// MaybeOffInvoice begins the advice for one whose subscription has ended, perhaps without an invoice.
+// MaybeOffInvoice begins the advice for one whose subscription or price has ended, or hasn't been seen.
 const MaybeOffInvoice = "The provider has accepted it, but it may get on no invoice"

@@ -193,7 +193,7 @@ func TestPreviewPromisesOnlyWhatHasAPrice(t *testing.T) {
 	d.work()
 	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
 	d.run("requeue", "1").wants(exitOK, "No. Customer cus_words had no price for this meter", "but bill nothing")
-	d.run("requeue", "2").wants(exitOK, "Yes. The first invoice closes")
+	d.run("requeue", "2").wants(exitOK, "Will it be billed?  Yes", "The first invoice closes")
 	d.run("requeue", "3").wants(exitOK, "Probably not: customer cus_later had no price for this meter")
 
 	d.db.Exec(t, `
@@ -230,6 +230,87 @@ func TestCancellationLeavesTheInvoiceInDoubt(t *testing.T) {
 	d.run("show", "1").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_gone").omits("Nothing:")
 	d.run("requeue", "3").wants(exitOK, "Unknown. The subscription of cus_gone had ended")
 	d.run("show", "2").wants(exitOK, "Nothing:")
+	d.run("explain", "cus_gone").wants(exitOK, "What to do: weir invoices --customer cus_gone", "bill it by hand")
+	d.run("explain", "cus_stays").wants(exitOK).omits("What to do")
+}
+
+// weir has read each change of the subscriptions, but no invoice and no gap yet. The invoices then agree.
+func TestNoBillIsPromisedAcrossAChangeOfTheSubscription(t *testing.T) {
+	pgtest.Long(t)
+	d := newFirstDay(t, "meters: {tokens: {}}")
+	now := time.Since(d.zero)
+	changed := now - 10*time.Minute
+	tokens := "billing_mode[type]=classic&items[0][price]=" + d.price("tokens")
+	words := "&items[1][price]=" + d.price("words")
+	dearer := d.price("tokens")
+	cases := []struct {
+		customer, with, change string
+		says                   string
+	}{
+		{customer: "usual", says: "Will it be billed?  Yes"},
+		{customer: "trial", with: "&trial_period_days=14", says: "unless the subscription is in a trial"},
+		{customer: "tried", with: fmt.Sprint("&trial_end=", d.zero.Add(changed).Unix()), says: "Probably not: customer cus_tried was in a trial"},
+		{customer: "swapped", change: "items[0][id]=ITEM&items[0][price]=" + dearer, says: "Probably not. The price of cus_swapped for tokens was replaced"},
+		{customer: "removed", with: words, change: "items[0][id]=ITEM&items[0][deleted]=true", says: "Probably not. The price of cus_removed for tokens was removed"},
+		{customer: "reset", change: "billing_cycle_anchor=now", says: "If its billing cycle was reset then, the invoice is final already"},
+		{customer: "voided", change: "pause_collection[behavior]=void", says: "or its collection is paused"},
+	}
+	var subs []stripeObject
+	for i, c := range cases {
+		subs = append(subs, d.ask(0, http.MethodPost, "/v1/subscriptions", tokens+"&customer=cus_"+c.customer+c.with))
+		d.enqueueQuarantined(time.Hour, c.customer, 10+i, "meter_unknown")
+	}
+	d.enqueueQuarantined(now-time.Minute, "removed", 5, "meter_unknown") // item 8
+	d.enqueueQuarantined(now-time.Minute, "swapped", 6, "meter_unknown")
+	for _, customer := range []string{"swapped", "nobody", "usual", "removed"} { // from item 10 on
+		d.enqueueTokens(time.Hour, customer, 100)
+	}
+	d.sendAt(2 * time.Hour)
+	for i, c := range cases {
+		if c.change != "" {
+			d.ask(changed, http.MethodPost, "/v1/subscriptions/"+subs[i].ID, strings.ReplaceAll(c.change, "ITEM", subs[i].Items.Data[0].ID))
+		}
+	}
+	d.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('followed', $1::timestamptz, 'listed', $1::timestamptz))::json
+		WHERE kind = 'periods/stripe'`, d.zero.Add(2*time.Hour)) // as the sandbox's clock was
+	d.work()
+	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = '' OR period_end < now()`) // as if the comparison had yet to come round
+
+	for i, c := range cases {
+		d.run("requeue", fmt.Sprint(i+1)).wants(exitOK, c.says)
+	}
+	d.run("requeue", "8").wants(exitOK, "No. The price for tokens had been removed").omits("had ended", "has ended")
+	d.run("requeue", "9").wants(exitOK, "Will it be billed?  Yes")
+	d.run("show", "10").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_swapped").omits("Nothing:")
+	d.run("show", "11").wants(exitOK, "no subscription of cus_nobody", "subscribe cus_nobody").omits("Nothing:")
+	d.run("show", "12").wants(exitOK, "Nothing:")
+	d.run("explain", "cus_removed").wants(exitOK, "price had been removed", "What to do: ").omits("had ended")
+
+	d.confirm("the meter exists", "requeue", "1", "2", "3", "4", "5", "6", "7").wants(exitOK)
+	d.work()
+	billed := map[string]string{}
+	for _, in := range d.nextInvoices() {
+		billed[in.Customer] += fmt.Sprint(in.Lines.Data)
+	}
+	// A trial's invoice and a void one show quantities too, so those say nothing.
+	for customer, want := range map[string]string{"cus_usual": "110", "cus_swapped": "", "cus_removed": "", "cus_reset": ""} {
+		if got := strings.Trim(strings.ReplaceAll(billed[customer], "{0}", ""), "[]{} "); got != want || billed[customer] == "" {
+			t.Errorf("the invoices of %s have %s", customer, billed[customer])
+		}
+	}
+}
+
+func TestPauseTakesNoBeginningForADeadline(t *testing.T) {
+	pgtest.Long(t)
+	d := newFirstDay(t, "meters: {tokens: {}}")
+	began := time.Since(d.zero) - 10*time.Minute
+	sub := d.subscribe(began, "new", "classic", "tokens")
+	d.work()
+	closes := "The next invoice closes at " + d.zero.Add(began+25*time.Hour).UTC().Format(time.RFC3339)
+	d.run("pause", "stripe").wants(exitOK, closes)
+	d.ask(time.Since(d.zero), http.MethodPost, "/v1/subscriptions/"+sub.ID, "items[0][id]="+sub.Items.Data[0].ID+"&items[0][price]="+d.price("tokens"))
+	d.work()
+	d.run("pause", "stripe").wants(exitOK, closes)
 }
 
 func TestEachProblemHasTheDeadlineOfItsOwnTenant(t *testing.T) {

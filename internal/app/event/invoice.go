@@ -104,7 +104,7 @@ func (e *Event) standBefore(p prospect.Prospect, now time.Time) {
 
 func whyUnbilled(p prospect.Prospect) string {
 	if p.Unsubscribed {
-		return fmt.Sprintf("The subscription of %s had ended by %s.", p.Customer, moment(p.Ended))
+		return p.Ending() + "."
 	}
 	return fmt.Sprintf("Customer %s %s.", p.Customer, p.Gap.Why())
 }

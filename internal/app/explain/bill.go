@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
 )
@@ -55,8 +56,9 @@ func (b *book) bill() *Bill {
 			!slices.ContainsFunc(b.line.Causes, isNoted)
 	}
 	bill.Notes, bill.Summary = b.notes(t, bill), bill.summary()
-	if (bill.NoInvoice != "" || bill.Unseen) && !bill.Free() {
-		bill.Notes = slices.Insert(bill.Notes, 0, b.step())
+	ended := !bill.Ended.IsZero() && !bill.Total.IsZero() && !bill.allWrittenOff()
+	if (bill.NoInvoice != "" || bill.Unseen || ended) && !bill.Free() {
+		bill.Notes = slices.Insert(bill.Notes, 0, b.step(bill))
 	}
 	return bill
 }
@@ -68,6 +70,7 @@ func (b *book) noteProspect(bill *Bill) {
 	switch ended := p.Ended.UTC().Truncate(time.Minute); {
 	case !p.Ended.IsZero() && !ended.After(b.To) && !ended.After(b.now):
 		bill.Ended = ended
+		bill.PriceRemoved = p.Removed
 		bill.Open = false
 	case !p.Cut.IsZero() && bill.Open:
 		bill.Cut = p.Cut.UTC()
@@ -80,8 +83,12 @@ func (b *book) noteProspect(bill *Bill) {
 }
 
 // step says what to do about usage that no invoice awaits.
-func (b *book) step() string {
+func (b *book) step(bill *Bill) string {
 	text := "What to do: " + b.prospect.Step()
+	if bill.Ended.After(b.From) {
+		text = "What to do: weir invoices --customer " + sanitize.Argument(b.customer) + " looks for an invoice with this usage. " +
+			"If none has it and the customer owes it, bill it by hand, unless somebody has done so."
+	}
 	if slices.ContainsFunc(b.lines, func(l *line) bool { return l.Invoice == "" && l.Unsettled }) {
 		text += " The queue has the choices for what is unbilled by now."
 	}

@@ -110,6 +110,8 @@ type Bill struct {
 	Open     bool      `json:"open"` // the period hasn't ended, and nor has the subscription
 	// Ended is by when the customer's last subscription had ended, if the bill has no invoice and reaches that time.
 	Ended time.Time `json:"subscription_ended,omitzero"`
+	// PriceRemoved means that only the meter's price is known to have ended then.
+	PriceRemoved bool `json:"price_removed,omitempty"`
 	// Cut is when an invoice has ended the last period early, if weir doesn't know whether the subscription goes on.
 	Cut time.Time `json:"period_ended_early,omitzero"`
 	// NoInvoice is a sentence that says why weir expects no invoice for other reasons, or "".

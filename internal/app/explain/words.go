@@ -83,6 +83,9 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("%s used free of charge.", total)
 	case b.allWrittenOff():
 		said = fmt.Sprintf("%s used, and written off.", total)
+	case b.PriceRemoved:
+		said = fmt.Sprintf("%s used. The meter's price had been removed from the subscription by %s, and weir knows of no later one.",
+			total, moment(b.Ended))
 	case !b.Ended.IsZero():
 		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later one.", total, moment(b.Ended))
 	case !b.Cut.IsZero():
@@ -160,6 +163,8 @@ func (i Item) Name() string {
 func (b *Bill) Period() string {
 	period := between(b.From, b.To)
 	switch {
+	case b.PriceRemoved && !b.Ended.After(b.From):
+		return period + " (without a price)"
 	case !b.Ended.IsZero() && !b.Ended.After(b.From):
 		return period + " (without a subscription)"
 	case !b.Cut.IsZero() && !b.Cut.After(b.From):

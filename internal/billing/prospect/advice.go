@@ -18,16 +18,38 @@ func AsOf(all []Prospect, now time.Time) string {
 	return fmt.Sprintf("weir last read the subscriptions %s ago.", units.Age(max(now.Sub(read), 0)))
 }
 
+// Ending says what had Ended, as a sentence without its full stop.
+func (p Prospect) Ending() string {
+	if p.Removed {
+		return fmt.Sprintf("The price for %s had been removed from the subscription of %s by %s", p.Meter, p.Customer, moment(p.Ended))
+	}
+	return fmt.Sprintf("The subscription of %s had ended by %s", p.Customer, moment(p.Ended))
+}
+
+// WhyChanged says why usage whose price has Changed may not be billed.
+func (p Prospect) WhyChanged() string {
+	change, effect := "replaced", "may have settled the earlier usage of the period then"
+	if p.Removed {
+		change = "removed"
+	}
+	if p.Drops {
+		effect = "drops the earlier usage of the period at such a change"
+	}
+	return fmt.Sprintf("The price of %s for %s was %s at %s, and the provider %s.", p.Customer, p.Meter, change, moment(p.Changed), effect)
+}
+
 // WhyUninvoiced says why usage that AwaitsLastInvoice may not be billed.
 func (p Prospect) WhyUninvoiced() string {
-	return fmt.Sprintf("The subscription of %s had ended by %s, and weir has seen no last invoice. If it was cancelled "+
-		"without one, nothing bills this usage.", p.Customer, moment(p.Ended))
+	return p.Ending() + ", and weir has seen no last invoice. If it was cancelled without one, nothing bills this usage."
 }
 
 // Step says what a person can do about usage that is Unbilled or Unseen, or has a Gap.
 func (p Prospect) Step() string {
 	subscribe := fmt.Sprintf("subscribe %s to a price for %s, and backdate the subscription.", p.Customer, p.Meter)
+	addPrice := fmt.Sprintf("If the customer should pay for such usage, add a price for %s to the subscription of %s.", p.Meter, p.Customer)
 	switch {
+	case p.Unsubscribed && p.Removed:
+		return addPrice
 	case p.Unsubscribed:
 		return "If the customer should pay for this usage, " + subscribe + " Otherwise stop recording its usage."
 	case p.Gap == nil:
@@ -41,5 +63,5 @@ func (p Prospect) Step() string {
 	case settle.Trial, settle.Pause:
 		return "Such usage is free. If the customer should pay for it, bill it by hand."
 	}
-	return fmt.Sprintf("If the customer should pay for such usage, add a price for %s to the subscription of %s.", p.Meter, p.Customer)
+	return addPrice
 }

@@ -26,6 +26,7 @@ const (
 	SomeUnsubscribed  Lateness = "some_unsubscribed"  // a part is
 	MaybeUnsubscribed Lateness = "maybe_unsubscribed" // a part is from after a period that ended early
 	MaybeUninvoiced   Lateness = "maybe_uninvoiced"   // a part is from a subscription that has ended, perhaps without an invoice
+	MaybeDropped      Lateness = "maybe_dropped"      // a part is from before its price was replaced or removed
 
 	AllUnlined   Lateness = "unlined"       // it is in a Gap
 	SomeUnlined  Lateness = "some_unlined"  // a part is
@@ -41,6 +42,7 @@ var outlooks = map[Lateness]struct {
 	MaybeLate:         {rank: 1, provided: "the invoice is still open"},
 	MaybeUnsubscribed: {rank: 1, provided: "the subscription goes on"},
 	MaybeUninvoiced:   {rank: 1, provided: "a last invoice follows"},
+	MaybeDropped:      {rank: 1, provided: "a later invoice takes usage from before the change of price"},
 	MaybeUnlined:      {rank: 1, provided: "the customer has got a subscription with a price"},
 	SomeLate:          {rank: 2, bills: "not bill all of it yet", because: "an invoice is closed"},
 	SomeUnsubscribed:  {rank: 2, bills: "not bill all of it", because: "a subscription has ended"},
@@ -66,7 +68,10 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	if i := slices.IndexFunc(all, Prospect.Unbilled); i >= 0 {
 		whole, part, why := AllUnsubscribed, SomeUnsubscribed, ""
 		if p := all[i]; p.Unsubscribed {
-			why = fmt.Sprintf("The subscription of %s had ended by %s, and weir knows of no later one.", p.Customer, moment(p.Ended))
+			why = p.Ending() + ", and weir knows of no later one."
+			if p.Removed {
+				whole, part = AllUnlined, SomeUnlined
+			}
 		} else {
 			whole, part, why = AllUnlined, SomeUnlined, fmt.Sprintf("Customer %s %s.", p.Customer, p.Gap.Why())
 		}
@@ -88,6 +93,8 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	gap := slices.IndexFunc(all, func(p Prospect) bool { return p.Gap != nil && p.Ended.IsZero() })
 	unseen := slices.IndexFunc(all, Prospect.Unseen)
 	ended := slices.IndexFunc(all, Prospect.AwaitsLastInvoice)
+	changed := slices.IndexFunc(all, func(p Prospect) bool { return !p.Changed.IsZero() })
+	shortened := slices.IndexFunc(all, func(p Prospect) bool { return !p.Shortened.IsZero() })
 	unpriced := slices.IndexFunc(all, func(p Prospect) bool { return !p.Priced })
 	switch left := first.Closes.Sub(now); {
 	case !slices.ContainsFunc(all, func(p Prospect) bool { return !p.Finalized }):
@@ -100,12 +107,23 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 		return SomeLate, fmt.Sprintf("Not for all. An invoice closed at %s without its part. %s", at, remedy)
 	case gap >= 0:
 		return MaybeUnlined, fmt.Sprintf("Probably not: customer %s %s.", all[gap].Customer, all[gap].Gap.Why())
+	case changed >= 0:
+		verdict := "Unknown."
+		if all[changed].Dropped() {
+			verdict = "Probably not."
+		}
+		return MaybeDropped, fmt.Sprintf("%s %s Once it is sent, weir invoices%s shows whether an invoice lacks it.",
+			verdict, all[changed].WhyChanged(), onlyCustomer(all))
 	case ended >= 0:
 		return MaybeUninvoiced, "Unknown. " + all[ended].WhyUninvoiced()
 	case left <= 0 && first.Known:
 		return MaybeLate, fmt.Sprintf("Maybe not. An invoice was to close at %s, and may lack it. %s", at, remedy)
 	case left <= 0:
 		return MaybeLate, fmt.Sprintf("Unknown: %s an invoice closed at %s. %s", guess, at, remedy)
+	case shortened >= 0:
+		return MaybeLate, fmt.Sprintf("Unknown: a short period of %s ended at %s. If its billing cycle was reset then, the invoice "+
+			"is final already, and otherwise it closes at %s. weir invoices%s reads it now.",
+			all[shortened].Customer, moment(all[shortened].Shortened), moment(all[shortened].Closes), onlyCustomer(all))
 	case cut >= 0:
 		return MaybeUnsubscribed, fmt.Sprintf("Unknown: the period of %s ended early, at %s, and weir knows of no later one.",
 			all[cut].Customer, moment(all[cut].Cut))
@@ -117,8 +135,9 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 			"closes at %s, in %s.", cmp.Or(all[unpriced].Customer, "the customer"), at, units.Age(left))
 	case slices.ContainsFunc(all, func(p Prospect) bool { return !p.Known }):
 		return "", fmt.Sprintf("Probably: %s the first invoice closes at %s, in %s.", guess, at, units.Age(left))
-	default:
-		return "", fmt.Sprintf("Yes. The first invoice closes at %s, in %s.", at, units.Age(left))
+	default: // weir stores neither a running trial nor paused collection
+		return "", fmt.Sprintf("Yes, unless the subscription is in a trial or its collection is paused. "+
+			"The first invoice closes at %s, in %s.", at, units.Age(left))
 	}
 }
 

@@ -40,6 +40,8 @@ SELECT g.cause, g.period_end, g.lasts, g.covers
 
 // linesSQL adds what the invoice lines of the customer's meter, and its subscriptions, say against u. $4 has each lane's
 // meter ids. A span is priced unless it is known to be of another meter, and goes on until it is known to have ended.
+// One of Stripe that ends before its period renews has had its price replaced or removed. A customer with a row without
+// an item has contracts instead, to which that doesn't apply.
 const linesSQL = `
 WITH lines AS MATERIALIZED (
     SELECT *
@@ -48,12 +50,18 @@ WITH lines AS MATERIALIZED (
        AND mode = ANY ('{live,test}')
 ), periods AS MATERIALIZED (
     SELECT * FROM weir.periods p WHERE (p.customer, p.exporter) = (u.customer COLLATE "C", u.lane COLLATE "C")
+), contracts AS (
+    SELECT seen_at FROM periods WHERE item = ''
 ), spans AS MATERIALIZED (
-    SELECT begins, least(begins, added) <= u.since AS begun, u.since < ends OR seen_at < ends AS goes_on,
+    SELECT subscription, begins, ends, renews, repriced, after_trial, NOT flexible OR fate = 'dropped' AS drops,
+           (ends < renews) IS TRUE AND NOT EXISTS (TABLE contracts) AS changed,
+           least(begins, added) <= u.since AS begun, u.since < ends OR seen_at < ends AS goes_on,
            u.meter = '' OR NOT EXISTS (SELECT FROM jsonb_each_text($4::text::jsonb -> u.lane) m
                                         WHERE m.value = p.meter AND m.key <> u.meter) AS priced
       FROM periods p
      WHERE item <> ''
+), billing AS (
+    SELECT * FROM spans WHERE priced AND begins <= u.since AND u.since < ends
 ), invoiced AS (
     SELECT facts FROM lines WHERE invoice <> '' AND period_start <= u.since AND u.since < period_end
 )
@@ -67,7 +75,20 @@ SELECT (SELECT to_json(gap) FROM (` + gapSQL + `) gap) AS gap,
        EXISTS (SELECT FROM invoiced WHERE facts ? 'Why')
        OR EXISTS (SELECT FROM lines WHERE invoice = '' AND u.since BETWEEN period_start AND period_end
                                       AND status <> 'equal') AS placed,
-       (SELECT max(seen_at) FROM periods WHERE item = '') AS read_at,
+       (SELECT max(seen_at) FROM contracts) AS read_at,
+       EXISTS (SELECT FROM lines WHERE invoice = '' AND u.since BETWEEN period_start AND period_end) AS in_gap,
+       EXISTS (SELECT FROM spans WHERE priced AND ends = closing.ended AND changed) AS removed,
+       (SELECT max(ends) FROM billing HAVING every(changed)) AS changed,
+       (SELECT every(drops IS TRUE) FROM billing) AS drops,
+       -- Whole periods last whole days.
+       (SELECT min(ends) FROM billing b
+         WHERE EXISTS (SELECT FROM spans n WHERE (n.subscription, n.begins) = (b.subscription, b.ends))
+           AND NOT EXISTS (TABLE contracts)
+           AND NOT EXISTS (SELECT FROM spans f
+                            WHERE (f.subscription, f.renews) = (b.subscription, b.renews)
+                              AND extract(epoch FROM f.renews - f.begins)::bigint % 86400 = 0)) AS shortened,
+       (SELECT every(EXISTS (SELECT FROM spans n WHERE (n.subscription, n.begins) = (b.subscription, b.renews) AND n.after_trial))
+          FROM billing b) AS before_trial_end,
        EXISTS (SELECT FROM lines
                 WHERE ` + ledger.NeedsPersonSQL + `
                   AND u.since >= period_start AND (u.since < period_end OR invoice = '' AND u.since = period_end)) AS undecided`
@@ -117,6 +138,16 @@ type Prospect struct {
 	// so that no invoice awaits it.
 	Ended        time.Time `json:"ended"`
 	Unsubscribed bool      `json:"unsubscribed"`
+	// Removed reports that only the meter's price is known to have ended then. The subscription may go on.
+	Removed bool `json:"removed"`
+	// Changed is when the usage's price was replaced or removed within its period, or zero. The provider has settled the
+	// earlier usage then, with no grace. Drops reports that such a change bills none of it.
+	Changed time.Time `json:"changed"`
+	Drops   bool      `json:"drops"`
+	// InGap reports that the comparison of invoices has found the usage on no line, whatever has become of it since.
+	InGap bool `json:"in_gap"`
+	// Shortened is when the next period began, if the usage's own wasn't a whole one. Otherwise it is zero.
+	Shortened time.Time `json:"shortened"`
 	// Cut is when an invoice has ended the period before the usage early, if no later period is known. Otherwise it is zero.
 	Cut time.Time `json:"cut"`
 	// Gap is nil unless invoices or subscriptions show that the customer's usage gets on no invoice.
@@ -152,8 +183,11 @@ func (p Prospect) Unbilled() bool { return p.Unsubscribed || p.Gap != nil && p.G
 // tell yet whether that has left an invoice.
 func (p Prospect) AwaitsLastInvoice() bool {
 	inLastPeriod := !p.Ended.IsZero() && !p.Closes.Before(p.Ended)
-	return inLastPeriod && !p.Finalized && !p.Placed && !p.Unbilled()
+	return inLastPeriod && !p.Removed && !p.Finalized && !p.Placed && !p.Unbilled()
 }
+
+// Dropped reports whether a change of its price has probably kept the usage off the invoices.
+func (p Prospect) Dropped() bool { return !p.Changed.IsZero() && (p.Drops || p.Removed) }
 
 // stored is an element of what readSQL returns.
 type stored struct {
@@ -162,6 +196,8 @@ type stored struct {
 	LacksPrice bool `json:"lacks_price"`
 	// PrecedesPrice reports that the customer has subscriptions, but got no price for the meter before the usage.
 	PrecedesPrice bool `json:"precedes_price"`
+	// BeforeTrialEnd reports that the usage's period has ended with a trial.
+	BeforeTrialEnd bool `json:"before_trial_end"`
 }
 
 // prospect adds what the subscriptions show before any invoice does. The lane's were last read at readAt.
@@ -174,6 +210,8 @@ func (s stored) prospect(readAt time.Time) Prospect {
 		p.Gap = &Gap{Cause: settle.NoPrice, Until: p.ReadAt, Covers: !p.At.After(p.ReadAt), Lasts: true}
 	case s.PrecedesPrice && p.Gap == nil:
 		p.Gap = &Gap{Cause: settle.NoPrice}
+	case s.BeforeTrialEnd && p.Gap == nil:
+		p.Gap = &Gap{Cause: settle.Trial}
 	}
 	return p
 }
