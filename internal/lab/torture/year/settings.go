@@ -119,6 +119,9 @@ func (w *world) adapt(u usageSettings) (err error) {
 			return fmt.Errorf("the limit of weir init for %s: %w", m.name, err)
 		}
 		own["aggregate"] = scalar(m.aggregate)
+		if m.aggregate == count || m.aggregate == unique { // weir init has proposed it for a sum or a maximum
+			delete(own, "max_value")
+		}
 		if !w.view {
 			own["customers"] = scalar("table")
 		}
