@@ -44,7 +44,7 @@ SKIPS     ?= show
 # The packages that start goroutines, or share memory among them. make test-all gives them the race detector.
 RACE      ?= $(if $(WEIR_TEST_FULL),./...,./checkpoint ./exporter/... ./machine ./relay ./replication \
              $(addprefix ./internal/delivery/,stripe/... metronome/... accounts subscription due/... schedule presence sieve standby) \
-             $(addprefix ./internal/delivery/,takeover homewatch olditems sums/... handover job sums/ledger turn) \
+             $(addprefix ./internal/delivery/,takeover homewatch olditems sums/... handover job sums/ledger joblease) \
              $(addprefix ./internal/billing/,fromstripe/... frommetronome bulk ingest count/... periods payers reconcile/...) \
              $(addprefix ./internal/trial/,stripe/... metronome/...) \
              $(addprefix ./internal/app/,config console daemon doctor explain monitor otlp queue web) \

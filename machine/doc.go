@@ -12,7 +12,7 @@
 //	claiming      Claim, Sweep
 //	settling      Accept, Retry, Doubt, Reject, Quarantine
 //	by evidence   Confirm, Report, Clear, Distrust
-//	by a person   Recover, Requeue, Abandon, HoldAll, Hurry, Vouch
+//	by a person   Recover, Requeue, Abandon, HoldAll, Hurry, ConfirmInDoubt
 //	what is due   Due, NextDue, Lookup, Survey
 //
 // A claim is identified by the item's id and its lease_token, a fencing token that every claim raises by a random step.

@@ -62,7 +62,7 @@ func TestInDoubt(t *testing.T) {
 		if err != nil || (removed == 0) != tt.doubt {
 			t.Errorf("%s: removed %d, %v", tt.what, removed, err)
 		}
-		confirmed, err := store.Vouch(t.Context(), []Version{{items[0].Ref(), items[0].Identity}}, Operator{"ada", "checked"})
+		confirmed, err := store.ConfirmInDoubt(t.Context(), []Version{{items[0].Ref(), items[0].Identity}}, Operator{"ada", "checked"})
 		if err != nil || (len(confirmed) == 1) != tt.doubt {
 			t.Errorf("%s: confirmed %v, %v", tt.what, confirmed, err)
 		}

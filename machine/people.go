@@ -148,7 +148,7 @@ func (s *Store) operateAll(ctx context.Context, step string, by Operator, sql st
 	return s.changed(ctx, step, sql, append([]any{ids, tokens, identities, by.Actor, by.Reason, nil}, more...)...)
 }
 
-const vouchSQL = seenSQL + `changed AS (
+const confirmInDoubtSQL = seenSQL + `changed AS (
     UPDATE weir.deliveries d
        SET state = 'confirmed',
            from_state = 'accepted',
@@ -163,8 +163,8 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $4, 'confirm', id, 'accepted', 'confirmed', $5 FROM changed
 RETURNING item_id`
 
-// Vouch confirms items in doubt on the word of a person who has compared them with the destination's records (T7). It
+// ConfirmInDoubt confirms items in doubt on the word of a person who has compared them with the destination's records (T7). It
 // returns the ids that it changed.
-func (s *Store) Vouch(ctx context.Context, items []Version, by Operator) ([]int64, error) {
-	return s.operateAll(ctx, "confirm", by, vouchSQL, items)
+func (s *Store) ConfirmInDoubt(ctx context.Context, items []Version, by Operator) ([]int64, error) {
+	return s.operateAll(ctx, "confirm", by, confirmInDoubtSQL, items)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	otherClip = `CREATE OR REPLACE FUNCTION weir.clip(value jsonb) RETURNS text LANGUAGE sql RETURN 'other';`
+	otherClip = `CREATE OR REPLACE FUNCTION weir.excerpt(value jsonb) RETURNS text LANGUAGE sql RETURN 'other';`
 	// This one has other arguments, so Postgres can't replace the function.
 	otherReceive = `CREATE OR REPLACE FUNCTION weir.receive(other integer) RETURNS text LANGUAGE sql RETURN 'other';`
 )
@@ -34,7 +34,7 @@ func TestObjectsFollowTheirSource(t *testing.T) {
 		"view usage_hourly":        "",
 	}))
 	const stateSQL = `
-SELECT concat_ws(' ', weir.clip('1'), weir.receive(1), has_function_privilege($1::text::regrole, 'weir.receive'::regproc, 'EXECUTE'),
+SELECT concat_ws(' ', weir.excerpt('1'), weir.receive(1), has_function_privilege($1::text::regrole, 'weir.receive'::regproc, 'EXECUTE'),
                  to_regproc('weir.refuse_update'), to_regclass('weir.usage_hourly'), to_regclass('weir.my_view'),
                  (SELECT string_agg(tgname, ' ') FROM pg_trigger WHERE tgrelid = 'weir.outbox'::regclass AND tgname IN ('immutable', 'mine')))`
 	const want = "other other t weir.my_view mine"
@@ -155,13 +155,13 @@ func TestUpgradeDropsNoNamesake(t *testing.T) {
 	t.Parallel()
 	db := released(t)
 	db.Exec(t, `CREATE FUNCTION weir.refuse_earlier_release(int) RETURNS int LANGUAGE sql RETURN 1;
-		CREATE FUNCTION weir.clip(int, int) RETURNS int LANGUAGE sql RETURN 2`)
+		CREATE FUNCTION weir.excerpt(int, int) RETURNS int LANGUAGE sql RETURN 2`)
 	if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "42725") {
 		t.Fatalf("want a refusal, since the upgrade changes that function; got %v", err)
 	}
 	db.Exec(t, `ALTER FUNCTION weir.refuse_earlier_release(int) RENAME TO mine`)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
-	if got := one[int](t, db, `SELECT weir.mine(0) + weir.clip(0, 0)`); got != 3 {
+	if got := one[int](t, db, `SELECT weir.mine(0) + weir.excerpt(0, 0)`); got != 3 {
 		t.Errorf("got %d", got)
 	}
 }

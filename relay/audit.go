@@ -24,7 +24,7 @@ const keepCountsFor = 10 * time.Minute
 // checkpoint of the relay that does. If they aren't available there, it returns true: auditItems has to count.
 func (r *Relay) copyCounts(ctx context.Context) (count bool) {
 	if r.streaming() == nil || time.Since(time.Unix(r.scraped.Load(), 0)) > keepCountsFor {
-		r.census.Store(nil)
+		r.stateCounts.Store(nil)
 		return false
 	}
 	if r.config.Replication == nil {
@@ -44,7 +44,7 @@ func (r *Relay) copyCounts(ctx context.Context) (count bool) {
 			return true
 		}
 	}
-	r.census.Store(&census{counts: counts, at: time.Now().Add(-lag)})
+	r.stateCounts.Store(&stateCounts{counts: counts, at: time.Now().Add(-lag)})
 	return false
 }
 
@@ -56,9 +56,9 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	defer r.compared.Store(err == nil)
 	switch {
 	case count && err != nil:
-		r.census.Store(nil)
+		r.stateCounts.Store(nil)
 	case count && found.Counts != nil:
-		r.census.Store(&census{counts: found.Counts, at: time.Now().Add(-found.Age)})
+		r.stateCounts.Store(&stateCounts{counts: found.Counts, at: time.Now().Add(-found.Age)})
 	}
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ type claimer struct {
 	lost        lostClaims
 	overflowing overflowing
 
-	handovers       *handover.Desk // offers statements that move rows from an outbox table
+	handovers       *handover.Mailbox // offers statements that move rows from an outbox table
 	noHandoverUntil time.Time
 
 	calls       context.Context // for claims and their calls; valid during run
@@ -40,7 +40,7 @@ type claimer struct {
 }
 
 func newClaimer(shared *laneShared, sender *sender, settler *settler) *claimer {
-	handovers := cmp.Or(shared.config.ties().Desks[shared.name], handover.NewDesk())
+	handovers := cmp.Or(shared.config.ties().Mailboxes[shared.name], handover.NewMailbox())
 	return &claimer{laneShared: shared, sender: sender, settler: settler, handovers: handovers}
 }
 

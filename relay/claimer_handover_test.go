@@ -34,23 +34,25 @@ $$`
 
 // moving offers moves to the lane stripe.
 type moving struct {
-	t    *testing.T
-	db   *pgtest.DB
-	desk *handover.Desk
+	t       *testing.T
+	db      *pgtest.DB
+	mailbox *handover.Mailbox
 }
 
 func newMoving(t *testing.T, db *pgtest.DB) moving {
 	db.Exec(t, moveSQL)
-	return moving{t: t, db: db, desk: handover.NewDesk()}
+	return moving{t: t, db: db, mailbox: handover.NewMailbox()}
 }
 
-func (m moving) tie(c *Config) { c.ties().Desks = map[string]*handover.Desk{"stripe": m.desk} }
+func (m moving) tie(c *Config) {
+	c.ties().Mailboxes = map[string]*handover.Mailbox{"stripe": m.mailbox}
+}
 
-// offer offers a move once. It first wakes the claimer, which opens the desk if it takes moves.
+// offer offers a move once. It first wakes the claimer, which opens the mailbox if it takes moves.
 func (m moving) offer(prefix string, items int) error {
-	signal(m.desk.Offered)
+	signal(m.mailbox.Offered)
 	var ids []int64
-	return m.desk.Offer(handover.Job{
+	return m.mailbox.Offer(handover.Job{
 		SQL:  `SELECT ids FROM public.move($1, $2) ids`,
 		Args: []any{prefix, items},
 		Into: []any{&ids},
@@ -172,7 +174,7 @@ func TestStandbyTakesNoMove(t *testing.T) {
 		m.tie(c)
 	})
 	standsBy(t, second, true)
-	m.desk.Take() // as the lane does while it sends
+	m.mailbox.Take() // as the lane does while it sends
 	if err := m.offer("standby", 1); !errors.Is(err, handover.ErrNotRun) {
 		t.Errorf("got %v, want ErrNotRun", err)
 	}

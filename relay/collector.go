@@ -17,7 +17,7 @@ import (
 )
 
 // collector makes the gauges from the relay's status when Prometheus scrapes. It doesn't query the database: the counts
-// come from the checkpoint or the census, and the slot is as the stream last saw it.
+// come from the checkpoint or the stateCounts, and the slot is as the stream last saw it.
 //
 // Invariant: an unknown gauge is absent. If it kept its last value, everything would look fine while the database is
 // away.
@@ -135,7 +135,7 @@ func (c *collector) counts(m metric.Scrape, s Status, reads bool) {
 	drift := m.Series("state_count_drift",
 		"Items by which the counts were wrong at the last audit; 0 if they were exact.")
 	var counts machine.Counts
-	switch taken := c.relay.census.Load(); {
+	switch taken := c.relay.stateCounts.Load(); {
 	case streams && s.Checkpoint != nil:
 		counts = s.Checkpoint.Counts.Clone()
 		age(s.Stream.LagSeconds)

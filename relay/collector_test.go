@@ -72,7 +72,7 @@ func TestCountsWithoutAStream(t *testing.T) {
 		if err := r.auditItems(t.Context(), rest, true); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.census.Load().counts.Get("stripe", machine.Pending); got != want {
+		if got := r.stateCounts.Load().counts.Get("stripe", machine.Pending); got != want {
 			t.Fatalf("want %d pending, got %d", want, got)
 		}
 	}
@@ -137,7 +137,7 @@ func TestGaugesOfAStatus(t *testing.T) {
 	}
 	c, registry := &collector{&Relay{}}, prometheus.NewRegistry()
 	c.relay.compared.Store(true)
-	c.relay.census.Store(&census{counts: machine.Counts{}})
+	c.relay.stateCounts.Store(&stateCounts{counts: machine.Counts{}})
 	s.Forgotten = []checkpoint.ForgottenSlot{{Name: "old", RetainedBytes: 10}}
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.metrics(s).Collect(out) }))
 	read := map[string]float64{

@@ -61,8 +61,8 @@ type laneShared struct {
 	progress  *laneProgress
 	observers *observers // make metrics, hooks, the log and the status from the lane's events
 
-	pause    operatorPause // by weir pause
-	election *standby.Turn // elects the one relay that sends this lane; nil if several may send at once
+	pause    operatorPause     // by weir pause
+	election *standby.Election // elects the one relay that sends this lane; nil if several may send at once
 }
 
 // relayShared is what a lane gets from its relay.

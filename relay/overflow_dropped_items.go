@@ -10,7 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/audit"
 	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/internal/delivery/timeout"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 )
 
 // The provider's stream accepts a batch without validating it, and may drop events afterwards. This file makes sure
@@ -150,7 +150,7 @@ func (o *overflow) record(ctx context.Context, l *lapse) (complete bool) {
 	if o.answered.get().After(l.From) {
 		ctx, cancel := context.WithTimeout(ctx, timeout.Statement)
 		defer cancel()
-		items, err := unvouched.Record(ctx, o.sender.config.Pool, o.sender.name, unvouched.Lapse(l.Lapse), savedWithin)
+		items, err := unverified.Record(ctx, o.sender.config.Pool, o.sender.name, unverified.Lapse(l.Lapse), savedWithin)
 		if err != nil {
 			o.sender.log.Debug("the items that the stream may have dropped aren't recorded yet", "error", err)
 			return false

@@ -49,7 +49,7 @@ func (h presenceHost) Describe(ctx context.Context, lanes map[string]home.Lane) 
 	for _, l := range h.relay.lanes {
 		lane := lanes[l.name]
 		lane.Takeover = takeover.Offer(lock, l.takeoverDelay())
-		lane.Turn = l.election.Offer()
+		lane.Bid = l.election.Offer()
 		lane.Waits = l.waits()
 		lane.Elsewhere = l.observers.notices.sentElsewhere()
 		lane.ElsewhereItem, lane.ElsewhereKind = l.observers.notices.latestSentElsewhere()

@@ -35,17 +35,17 @@ type Relay struct {
 	draining sync.Mutex  // held by Drain
 	stopping atomic.Bool // Run has stopped claiming
 
-	scraped  atomic.Int64           // Unix time of the latest scrape
-	census   atomic.Pointer[census] // for the metrics while the relay doesn't read the WAL; nil if unknown
-	compared atomic.Bool            // the latest audit for incomplete items has succeeded
+	scraped     atomic.Int64                // Unix time of the latest scrape
+	stateCounts atomic.Pointer[stateCounts] // for the metrics while the relay doesn't read the WAL; nil if unknown
+	compared    atomic.Bool                 // the latest audit for incomplete items has succeeded
 
 	mu         sync.Mutex
 	incomplete HalvesStatus
 	forgotten  []checkpoint.ForgottenSlot
 }
 
-// census has the counts of items by state, for a relay that doesn't read the WAL and so can't maintain them itself.
-type census struct {
+// stateCounts has the counts of items by state, for a relay that doesn't read the WAL and so can't maintain them itself.
+type stateCounts struct {
 	counts machine.Counts
 	at     time.Time // when the counts were accurate
 }

@@ -18,7 +18,7 @@ import (
 // relays stand by.
 
 // newElection returns the lane's part in that election, or nil if the exporter allows several relays to send at once.
-func (l *lane) newElection(e exporter.Exporter) *standby.Turn {
+func (l *lane) newElection(e exporter.Exporter) *standby.Election {
 	if exclusive, ok := e.(exporter.Exclusive); !ok || !exclusive.Exclusive() {
 		return nil
 	}
@@ -75,9 +75,9 @@ func (l standbyLane) CheckOverflow(ctx context.Context) bool {
 
 func (l standbyLane) Streaming() bool { return l.dueLanes.Streaming() }
 
-// TurnChanged wakes the claimer when this relay begins or ceases to be the sender. It also ends any backoff, since
+// StandbyChanged wakes the claimer when this relay begins or ceases to be the sender. It also ends any backoff, since
 // failures from an earlier time as the sender are outdated.
-func (l standbyLane) TurnChanged() {
+func (l standbyLane) StandbyChanged() {
 	l.due.Sweep(due.RelaysChanged)
 	l.flow.RetryNow()
 }

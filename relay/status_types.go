@@ -19,8 +19,8 @@ type HomeKind = home.Kind
 // occur, the time of the next Probe, and the latest Code and Detail.
 type IsolatedKey = schedule.Isolated
 
-// PeerTurn is a Peer's bid to be the only relay that sends a lane. The bid with the highest Term wins.
-type PeerTurn = home.Turn
+// PeerBid is a Peer's bid to be the only relay that sends a lane. The bid with the highest Term wins.
+type PeerBid = home.Bid
 
 // PeerTakeover tells other relays how to take over a lane's items after a Peer has died.
 type PeerTakeover = home.Takeover

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/internal/doubled"
+	"github.com/weir-relay/weir/exporter/internal/doublebilling"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
@@ -28,7 +28,7 @@ type Exporter struct {
 
 	settings  Settings
 	transport *transmit.Pool
-	doubled   doubled.Test // see Holding
+	doubled   doublebilling.Test // see Holding
 
 	limit func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome // see Limiting
 }
@@ -122,8 +122,8 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 			outcomes[i] = exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
 			continue
 		}
-		usage := doubled.Usage{Customer: v.CustomerID, Meter: v.EventType, Value: v.Properties["value"], At: v.Timestamp}
-		if held := doubled.Hold(e.doubled, usage); held != nil {
+		usage := doublebilling.Usage{Customer: v.CustomerID, Meter: v.EventType, Value: v.Properties["value"], At: v.Timestamp}
+		if held := doublebilling.Hold(e.doubled, usage); held != nil {
 			outcomes[i] = *held
 			continue
 		}

@@ -81,7 +81,7 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 		return nil, quarantine(p)
 	}
 	if ev.Cancel != nil {
-		return ev, e.admitCancel(ctx, item, ev.Cancel, ev.Vouched)
+		return ev, e.admitCancel(ctx, item, ev.Cancel, ev.OriginalBilled)
 	}
 	if e.limit != nil { // before the timestamp: relays may carry an item forward that is too old to send
 		if held := e.limit(ctx, item, ev.Meter, ev.Value); held != nil {
@@ -101,7 +101,7 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 		return nil, held
 	}
 	if ev.Original != "" {
-		if _, held := e.checkOriginal(ctx, item, ev.Original, ev.Vouched); held != nil {
+		if _, held := e.checkOriginal(ctx, item, ev.Original, ev.OriginalBilled); held != nil {
 			return nil, held
 		}
 	}

@@ -70,7 +70,7 @@
 //
 // # The stream
 //
-// vouching.go says when items may overflow to it, and stream_refusals.go when a refusal blames none of them.
+// verification.go says when items may overflow to it, and stream_refusals.go when a refusal blames none of them.
 //
 // See Stream. If the response to a batch is lost or unreadable, the batch is sent again: Stripe documents that
 // identifiers are unique for 24 hours in the stream too, though not what happens to a second event. The machine's

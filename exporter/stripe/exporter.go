@@ -26,21 +26,21 @@ type Exporter struct {
 	heldConnection
 	heldSums
 
-	cfg         Config
-	account     *account.Account
-	reader      payload.Reader
-	mapping     *machine.Mapping // nil if no feature is sent
-	mode        payload.Mode
-	api         *api.Client
-	stream      *Stream
-	vouching    *vouching
-	rotation    *rotation
-	generations *generations
-	stretches   bool // the user has left concurrency to weir
-	cancels     *rate.Limiter
-	reading     chan struct{}    // holds a token while an original is read
-	now         func() time.Time // only for durations: decisions about an item use its ClaimedAt
-	wrongMode   *atomic.Bool     // set by the first response from the other mode, and never cleared
+	cfg          Config
+	account      *account.Account
+	reader       payload.Reader
+	mapping      *machine.Mapping // nil if no feature is sent
+	mode         payload.Mode
+	api          *api.Client
+	stream       *Stream
+	verification *verification
+	rotation     *rotation
+	generations  *generations
+	stretches    bool // the user has left concurrency to weir
+	cancels      *rate.Limiter
+	reading      chan struct{}    // holds a token while an original is read
+	now          func() time.Time // only for durations: decisions about an item use its ClaimedAt
+	wrongMode    *atomic.Bool     // set by the first response from the other mode, and never cleared
 
 	doubled func(customer, meter string, at time.Time) bool // see Holding
 	order   *levelOrder                                     // see InOrder
@@ -105,7 +105,7 @@ func New(cfg Config) (*Exporter, error) {
 	e.heldConnection = connection.Hold(&connection.Connection{Account: e.account, Records: records, Reader: &e.reader})
 	e.heldSums = sums.Hold(clearing.Source{Records: records})
 	e.stream = newStream(e)
-	e.vouching = newVouching(cfg.Mapping.Features)
+	e.verification = newVerification(cfg.Mapping.Features)
 	e.rotation = &rotation{exporter: e, client: calls}
 	return e, nil
 }

@@ -81,7 +81,7 @@ var codes = []string{
 	"mode_mismatch", "no_account", "no_customer", "no_meter", "no_received_at", "no_timestamp", "no_value", "original_ineligible",
 	"payload_invalid", "period_buffered", "timestamp_window", maxvalue.Exceeded,
 	// Waiting, or not sent again.
-	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", codeUnvouched, maxvalue.Unread,
+	"combinations_unread", "meters_unread", "original_unread", "paced", "past_horizon", "order_unread", codeUnverified, maxvalue.Unread,
 	onpurpose.OriginalOpen, onpurpose.OriginalUncertain, onpurpose.EarlierLevel, onpurpose.DatedAhead, onpurpose.TwoSubscriptions,
 	// Stripe's own.
 	"account_invalid", "api_key_expired", "idempotency_key_in_use", "lock_timeout", "parameter_invalid_empty", "parameter_missing",

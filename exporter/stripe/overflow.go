@@ -17,7 +17,7 @@ import (
 
 // Stripe validates an event before responding only in a single call; the meter event stream may drop it silently. So an
 // item overflows to the stream only if it would otherwise wait, and only if a loss would be noticed: see
-// Config.Overflow. The claim's statement chooses the route, with the information that this file and vouching.go
+// Config.Overflow. The claim's statement chooses the route, with the information that this file and verification.go
 // provide.
 
 // Routes implements exporter.Routed.
@@ -52,11 +52,11 @@ func (c *Config) streamHasOwnLimit(key Key) bool {
 // overflow adapts a Stream to exporter.Overflow.
 type overflow struct{ *Stream }
 
-func (o overflow) Meters() map[string]string { return o.e.vouching.names(o.e.now()) }
+func (o overflow) Meters() map[string]string { return o.e.verification.names(o.e.now()) }
 
-func (o overflow) Lapses() []exporter.Lapse { return o.e.vouching.takeLapses() }
+func (o overflow) Lapses() []exporter.Lapse { return o.e.verification.takeLapses() }
 
-func (o overflow) Lapsed() <-chan struct{} { return o.e.vouching.lapsed }
+func (o overflow) Lapsed() <-chan struct{} { return o.e.verification.lapsed }
 
 func (o overflow) MayTake(item *machine.Item) bool {
 	ev, p := o.e.read(item)

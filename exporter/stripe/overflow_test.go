@@ -33,10 +33,10 @@ func TestStripesAPIIsNotTheStreamsAddress(t *testing.T) {
 	}
 }
 
-func TestSingleCallsVouchForAMeter(t *testing.T) {
+func TestSingleCallsVerifyAMeter(t *testing.T) {
 	zero := time.Unix(1e9, 0)
 	at := func(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
-	v := newVouching(map[string]Feature{"chat": {Meter: "tokens"}})
+	v := newVerification(map[string]Feature{"chat": {Meter: "tokens"}})
 	ev := &payload.Event{Meter: "tokens", Customer: "cus_a"}
 	refuse := func(code string, ms int) {
 		v.refuse(ev, refusedCall{at: at(ms), outcome: exporter.Outcome{Code: code}})

@@ -122,7 +122,7 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 			outcomes[i] = s.e.settle(&items[i], s.e.send(ctx, &items[i], ev))
 		default:
 			m := member{&items[i], ev, &outcomes[i]}
-			held, awaitsCustomer := s.e.vouching.withhold(m, began)
+			held, awaitsCustomer := s.e.verification.withhold(m, began)
 			if held == nil {
 				batch = append(batch, m)
 				continue
@@ -139,7 +139,7 @@ func (s *Stream) Deliver(ctx context.Context, items []machine.Item) []exporter.O
 		s.retryBlameless(ctx, &found)
 	}
 	if len(awaiting) > 0 {
-		s.e.vouching.awaitCustomers(ctx, awaiting, began)
+		s.e.verification.awaitCustomers(ctx, awaiting, began)
 	}
 	for i := range items {
 		outcomes[i] = guardEarlier(&items[i], outcomes[i])

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
-	"github.com/weir-relay/weir/exporter/internal/doubled"
+	"github.com/weir-relay/weir/exporter/internal/doublebilling"
 	"github.com/weir-relay/weir/internal/base/payload"
 )
 
@@ -20,6 +20,6 @@ func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool
 
 // admitSubscriptions returns an outcome if the event would be billed twice.
 func (e *Exporter) admitSubscriptions(ev *payload.Event) *exporter.Outcome {
-	usage := doubled.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: ev.Value, At: time.Unix(ev.Timestamp, 0)}
-	return doubled.Hold(e.doubled, usage)
+	usage := doublebilling.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: ev.Value, At: time.Unix(ev.Timestamp, 0)}
+	return doublebilling.Hold(e.doubled, usage)
 }

@@ -86,7 +86,7 @@ var (
 
 // ActionNamed returns an action. as is "", or for recover the state that a person has found out.
 func ActionNamed(name, as string) (*Action, error) {
-	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, Vouch, Resend, Retry, Replay}
+	all := []*Action{Requeue, Hold, Release, Abandon, Recover, Acknowledge, Missing, ConfirmInDoubt, Resend, Retry, Replay}
 	i := slices.IndexFunc(all, func(act *Action) bool { return act.Name == name })
 	switch {
 	case i < 0:
@@ -186,12 +186,12 @@ func either(states []machine.State) string {
 	return strings.Join(names[:last], ", ") + " or " + names[last]
 }
 
-// Vouch confirms items that a failover has left in doubt, on a person's word.
-var Vouch = &Action{
+// ConfirmInDoubt confirms items that a failover has left in doubt, on a person's word.
+var ConfirmInDoubt = &Action{
 	Name:    "confirm",
 	From:    []machine.State{machine.Accepted},
 	to:      machine.Confirmed,
-	perform: (*machine.Store).Vouch,
+	perform: (*machine.Store).ConfirmInDoubt,
 }
 
 // MoveAction is the action in the audit log that has given a lane a new destination.

@@ -26,8 +26,8 @@ func (d *draft) check(ctx context.Context) error {
 		d.Checks = append(d.Checks, d.resendChecks()...)
 	case d.request.Action == Retry:
 		d.Checks = append(d.Checks, retryChecks()...)
-	case d.request.Action == Vouch:
-		d.Checks = append(d.Checks, d.vouching()...)
+	case d.request.Action == ConfirmInDoubt:
+		d.Checks = append(d.Checks, d.doubtChecks()...)
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
 		if d.Doubtful > 0 {

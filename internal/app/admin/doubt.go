@@ -21,8 +21,8 @@ func (d *draft) doubted(ctx context.Context, f *inspect.Filter) (sure []int64, e
 	return sure, err
 }
 
-// vouching returns what a person should know before they confirm items on their word.
-func (d *draft) vouching() []Answer {
+// doubtChecks returns what a person should know before they confirm items on their word.
+func (d *draft) doubtChecks() []Answer {
 	all := []Answer{{"What changes?", "Nothing at the destination: correct it there first. weir stops naming the items, and you can't undo that.", true}}
 	if i := slices.IndexFunc(d.Moves, func(m Move) bool { return d.db.Settings.Bills(m.Lane) }); i >= 0 {
 		all = append(all, Answer{"Is there evidence?", d.db.Settings.Provider(d.Moves[i].Lane) + "'s sums may have it: try weir reconcile first. " +

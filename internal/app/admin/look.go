@@ -73,7 +73,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 		return err
 	}
 	var sure []int64
-	if act == Vouch {
+	if act == ConfirmInDoubt {
 		if sure, err = d.doubted(ctx, &f); err != nil {
 			return err
 		}

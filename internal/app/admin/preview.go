@@ -206,7 +206,7 @@ func (p *Preview) Verb() string {
 	if p.Hour != nil {
 		return "reconcile"
 	}
-	if p.Action == Vouch.Name {
+	if p.Action == ConfirmInDoubt.Name {
 		return Recover.Name
 	}
 	return p.Action

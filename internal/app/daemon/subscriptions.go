@@ -27,7 +27,7 @@ type subscriptions struct {
 	db        subscription.DB
 	log       *slog.Logger
 	feed      *inserted.Feed
-	desks     map[string]*handover.Desk // by lane, for the lanes that movers fill
+	mailboxes map[string]*handover.Mailbox // by lane, for the lanes that movers fill
 	followers map[string]*subscription.Follower
 	movers    []*subscription.Follower               // those of followers that empty an outbox table
 	relay     *relay.Relay                           // is told of moved items; nil if nothing is sent. It is set before a follower runs.
@@ -36,7 +36,7 @@ type subscriptions struct {
 
 func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slog.Logger) *subscriptions {
 	s := &subscriptions{db: db, log: log, feed: inserted.NewFeed(), followers: map[string]*subscription.Follower{}}
-	s.desks = map[string]*handover.Desk{}
+	s.mailboxes = map[string]*handover.Mailbox{}
 	for name, entry := range entries {
 		if entry.Table == "" {
 			s.followers[name] = subscription.NewFollower(db, name, entry.Config, log)
@@ -46,7 +46,7 @@ func newSubscriptions(entries outboxtable.Settings, db subscription.DB, log *slo
 		s.followers[name].WaitForSettings(entry.Unapplied)
 		s.movers = append(s.movers, s.followers[name])
 		for itemName, item := range entry.Items {
-			s.desks[cmp.Or(item.Lane, itemName)] = handover.NewDesk()
+			s.mailboxes[cmp.Or(item.Lane, itemName)] = handover.NewMailbox()
 		}
 	}
 	return s
@@ -128,7 +128,7 @@ func (w *work) follow(s *subscriptions, polled *polledPosition) {
 		s.relay = w.relay
 		for _, f := range s.movers {
 			f.Join(inserted.Source{Feed: s.feed, State: s.recentState()})
-			f.HandOverTo(s.desks)
+			f.HandOverTo(s.mailboxes)
 		}
 	}
 	every := 5 * time.Minute

@@ -73,7 +73,7 @@ func (s *site) newWork(ctx context.Context, registry prometheus.Registerer) (*wo
 		SourceLag: lag.byLane,
 		Databases: len(s.with.Settings.Served()),
 		OnPoll:    onPoll,
-		Desks:     subscribed.desks,
+		Mailboxes: subscribed.mailboxes,
 		Lanes:     s.ties,
 	}
 	r, err := relay.New(relaying)

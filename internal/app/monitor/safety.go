@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/lostcommits"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/delivery/provider"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -108,7 +108,7 @@ WITH audits AS (
 ), drifts AS (
     SELECT * FROM weir.drifts WHERE ` + inspect.DiffersSQL + ` LIMIT $1::integer
 ), dropped AS (
-    SELECT events, reported_at FROM weir.suspects s WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + ` LIMIT $1::integer
+    SELECT events, reported_at FROM weir.suspects s WHERE settled_at IS NULL AND NOT ` + unverified.RowSQL + ` LIMIT $1::integer
 ), resent AS (
     SELECT item_id FROM weir.operations WHERE past_horizon AND at > now() - interval '35 days' ORDER BY at DESC LIMIT $1::integer
 )
@@ -159,7 +159,7 @@ SELECT (SELECT at FROM latest) AS audited,
                  LIMIT $1::integer) b) AS agree,
        (SELECT sum(greatest(events, 1)) FROM dropped) AS dropped,
        (SELECT min(reported_at) FROM dropped) AS dropped_since,
-       (` + unvouched.UsageSQL + `) AS unvouched,
+       (` + unverified.UsageSQL + `) AS unvouched,
        (` + audit.ReportsRefusalsSQL + `) AS reports_refused,
        ARRAY(SELECT exporter FROM weir.reconcilers ORDER BY exporter) AS compared,
        (SELECT min(oldest) FROM (SELECT oldest FROM weir.awaiting ORDER BY id LIMIT $1::integer) a) AS unconfirmed,

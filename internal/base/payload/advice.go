@@ -8,7 +8,7 @@ import (
 )
 
 // RepeatAdvice says what to do about an item that exists with a payload which differs in the keys. Whoever obeys it bills
-// nothing twice. weir.refuse_twin() in the schema has the same hints.
+// nothing twice. weir.refuse_changed_repeat() in the schema has the same hints.
 func RepeatAdvice(keys []string) string {
 	switch {
 	case slices.Contains(keys, "timestamp"):

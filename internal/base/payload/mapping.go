@@ -176,9 +176,9 @@ type Event struct {
 	Meter string
 	Keys  MeterConfig
 	Usage
-	Vouched bool    // the producer says that the original was billed
-	Cancel  *Cancel // set instead of Usage if the item cancels an event
-	Window  bool    // the item is that of a window of raw usage
+	OriginalBilled bool    // the producer says that the original was billed
+	Cancel         *Cancel // set instead of Usage if the item cancels an event
+	Window         bool    // the item is that of a window of raw usage
 	// Aggregate is the window's, or "" if it isn't known. The payload doesn't have it, so a Reader leaves it empty.
 	Aggregate string
 }

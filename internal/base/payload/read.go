@@ -51,7 +51,7 @@ func (r *Reader) Read(item Item) (*Event, *Problem) {
 		return nil, p
 	}
 	word, _ := f.Word("original_state")
-	e := &Event{Meter: to.meter, Keys: to.keys, Vouched: word == Billed, Window: item.Kind == windowKind}
+	e := &Event{Meter: to.meter, Keys: to.keys, OriginalBilled: word == Billed, Window: item.Kind == windowKind}
 	if item.Kind == Adjustment {
 		e.Cancel, p = f.Cancel()
 	} else if p = f.Misplaced(item.Kind); p == nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/audit"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/sums/allowance"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 )
 
 // run does a round's work. It first reads, until weir.invoice_lines has every debt. Only then does it decide and
@@ -105,7 +105,7 @@ const outcomeSQL = `,
 // the outcome's Problem.
 func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r := &round{Keeper: k, budget: &feeds.Budget{}}
-	task := turn.Task{DB: k.DB, Column: turn.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
+	task := joblease.Task{DB: k.DB, Column: joblease.Invoices, Key: k.Lane, Lease: lease, Longest: roundsIfDenied * k.Interval}
 	if len(k.WriteOffUpTo) > 0 {
 		_, _ = k.DB.Exec(ctx, hurrySQL, k.Lane, lease, k.Records.Mode()) // taking the turn says if the database fails
 	}
@@ -162,7 +162,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 }
 
 // prepare readies a round that has taken the turn, and has the progress of the one before it.
-func (r *round) prepare(ctx context.Context, taken turn.Turn) {
+func (r *round) prepare(ctx context.Context, taken joblease.Lease) {
 	r.now = taken.Now
 	r.feed = r.Feed()
 	r.config = scope.Config{

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-relay/weir/internal/billing/invoice/internal/progress"
 	"github.com/weir-relay/weir/internal/billing/invoice/scope"
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/sums/allowance"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 )
 
 // round is one turn of a Keeper. It stores results before its progress, so a crash only repeats a portion.
@@ -113,7 +113,7 @@ var errPaused = errors.New("the round goes on in the next turn")
 
 // saving is what a round knows about its turn and its saves.
 type saving struct {
-	turn     turn.Turn
+	turn     joblease.Lease
 	deadline time.Time
 	saved    time.Time
 	cost     time.Duration // of that save, by savedPerSecond

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/problem"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 )
 
 // Learner learns the billing periods of one lane's customers. The learners of all relays take turns.
@@ -109,7 +109,7 @@ const resultSQL = `UPDATE weir.audits SET at = $2, next_at = $3, result = $4::te
 func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) {
 	retry := min(l.Interval, time.Minute)
 	r := round{Learner: l, state: &State{}}
-	task := turn.Task{DB: l.DB, Column: turn.Periods, Key: kind + l.Lane, Lease: retry, Longest: deniedFor * l.Interval}
+	task := joblease.Task{DB: l.DB, Column: joblease.Periods, Key: kind + l.Lane, Lease: retry, Longest: deniedFor * l.Interval}
 	l.Hurry(ctx)
 	taken, err := task.Take(ctx, r.state)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/billing/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/delivery/audit"
 	"github.com/weir-relay/weir/internal/delivery/problem"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 )
 
 var verification = problem.Topic{Check: "verification"}
@@ -57,7 +57,7 @@ type Findings struct {
 	// Dropped is how many events the provider has reported as failed whose items may still be accepted.
 	Dropped int64 `json:"dropped,omitempty"`
 	// Unvouched is the usage that Stripe's stream may have dropped, until the sums have told.
-	Unvouched []unvouched.Usage `json:"unvouched,omitempty"`
+	Unvouched []unverified.Usage `json:"unvouched,omitempty"`
 	// ReportsRefused has the lanes whose keys may not read Stripe's error reports.
 	ReportsRefused []audit.ReportsRefusal `json:"reports_refused,omitempty"`
 }

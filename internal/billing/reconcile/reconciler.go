@@ -7,9 +7,9 @@ import (
 
 	"github.com/weir-relay/weir/internal/billing/reconcile/internal/customers"
 	"github.com/weir-relay/weir/internal/billing/reconcile/internal/repair"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/sums/allowance"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 )
 
 // Reconciler confirms the accepted items of one lane by the provider's sums.
@@ -21,10 +21,10 @@ type Reconciler struct {
 	lookups  customers.Lookups
 	relisted map[string]int64 // see rounds.Round
 
-	succeeded    atomic.Int64              // rounds
-	failedTurn   atomic.Pointer[turn.Turn] // of the latest round that failed
-	failingSince atomic.Pointer[time.Time] // when that round ended, all had failed since then
-	unresolved   atomic.Bool               // a gauge shows something that a person may settle at any time
+	succeeded    atomic.Int64                   // rounds
+	failedTurn   atomic.Pointer[joblease.Lease] // of the latest round that failed
+	failingSince atomic.Pointer[time.Time]      // when that round ended, all had failed since then
+	unresolved   atomic.Bool                    // a gauge shows something that a person may settle at any time
 
 	mu      sync.Mutex // guards failure
 	failure error      // of the latest RunIfDue in Run

@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -122,7 +122,7 @@ SELECT s.exporter, s.event_id, s.detail, s.meter, d.id, d.state, s.events, s.rep
   FROM weir.suspects s
   LEFT JOIN weir.items_by_identity(ARRAY[s.identity]) d ON true
  WHERE ($2 OR s.settled_at IS NULL)
-   AND NOT `+unvouched.RowSQL+`
+   AND NOT `+unverified.RowSQL+`
    AND ($1 = '' OR s.exporter = $1)
  ORDER BY s.id
  LIMIT $3`, l.Exporter, l.Resolved, l.Limit)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/delivery/turn"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 )
 
 // Scan is an audit that can't be made a page at a time. Its row of weir.audits says when the next one is due, and the
@@ -42,7 +42,7 @@ func (s *Scan) Try(ctx context.Context, db fetch.Writer, now time.Time, changes 
 	}
 	s.next = now.Add(min(s.Least, time.Hour))
 	longest := max(s.Most, time.Hour) + time.Minute
-	task := turn.Task{DB: db, Column: turn.Scan, Key: s.Kind, Lease: time.Minute, Longest: longest, First: s.First}
+	task := joblease.Task{DB: db, Column: joblease.Scan, Key: s.Kind, Lease: time.Minute, Longest: longest, First: s.First}
 	taken, err := task.Take(ctx, nil)
 	if err != nil {
 		return false, fetch.Wrap("audit "+s.Kind, err)

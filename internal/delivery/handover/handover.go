@@ -1,7 +1,7 @@
 // Package handover lets a lane run somebody else's statement that enqueues items, so that it can claim them in the same
 // transaction and round trip.
 //
-//	the mover of an outbox table ──Offer──▶ Desk ◀──Take── the lane's claimer
+//	the mover of an outbox table ──Offer──▶ Mailbox ◀──Take── the lane's claimer
 //
 // It only saves time. A lane takes a statement only if it may claim, has room, and has nothing else to claim. Otherwise
 // the caller runs the statement itself, and the lane finds the items as it finds all others.
@@ -25,8 +25,8 @@ var ErrNotRun = errors.New("the lane hasn't run the statement")
 // patience is how long a statement waits for a lane that is at another claim.
 const patience = 5 * time.Millisecond
 
-// Desk is where one lane gets statements. It is safe for concurrent use.
-type Desk struct {
+// Mailbox is where one lane gets statements. It is safe for concurrent use.
+type Mailbox struct {
 	// Offered has a token if a statement may wait.
 	Offered chan struct{}
 
@@ -34,8 +34,8 @@ type Desk struct {
 	waiting atomic.Pointer[Job]
 }
 
-// NewDesk returns a desk that is closed until its lane calls Take.
-func NewDesk() *Desk { return &Desk{Offered: make(chan struct{}, 1)} }
+// NewMailbox returns a mailbox that is closed until its lane calls Take.
+func NewMailbox() *Mailbox { return &Mailbox{Offered: make(chan struct{}, 1)} }
 
 // Job is a statement that was offered.
 type Job struct {
@@ -47,8 +47,8 @@ type Job struct {
 }
 
 // Offer has the lane run a job. After nil, it has committed, and the lane knows of its items. After any error but ErrNotRun,
-// it may have committed. A nil desk is always closed.
-func (d *Desk) Offer(job Job) error {
+// it may have committed. A nil mailbox is always closed.
+func (d *Mailbox) Offer(job Job) error {
 	if d == nil || !d.open.Load() {
 		return ErrNotRun
 	}
@@ -69,13 +69,13 @@ func (d *Desk) Offer(job Job) error {
 }
 
 // Take returns the job that waits, or nil. The lane must End it.
-func (d *Desk) Take() *Job {
+func (d *Mailbox) Take() *Job {
 	d.open.Store(true)
 	return d.waiting.Swap(nil)
 }
 
 // Close turns offers away at once, until the next Take.
-func (d *Desk) Close() { d.open.Store(false) }
+func (d *Mailbox) Close() { d.open.Store(false) }
 
 // End makes Offer return err.
 func (j *Job) End(err error) { j.done <- err }

@@ -8,14 +8,14 @@ import (
 )
 
 // offering offers a job beside the test, and returns where its result will be.
-func offering(d *Desk) <-chan error {
+func offering(d *Mailbox) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- d.Offer(Job{}) }()
 	synctest.Wait()
 	return result
 }
 
-func wantRefusal(t *testing.T, d *Desk, after time.Duration) {
+func wantRefusal(t *testing.T, d *Mailbox, after time.Duration) {
 	t.Helper()
 	began := time.Now()
 	if err := d.Offer(Job{}); !errors.Is(err, ErrNotRun) || time.Since(began) != after {
@@ -24,10 +24,10 @@ func wantRefusal(t *testing.T, d *Desk, after time.Duration) {
 }
 
 // A lane that is paused, stands by or has a backlog delays only one move.
-func TestAJobThatIsNotTakenClosesTheDesk(t *testing.T) {
+func TestAJobThatIsNotTakenClosesTheMailbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wantRefusal(t, nil, 0)
-		d := NewDesk()
+		d := NewMailbox()
 		wantRefusal(t, d, 0)
 		d.Take()
 		wantRefusal(t, d, patience)
@@ -42,7 +42,7 @@ func TestAJobThatIsNotTakenClosesTheDesk(t *testing.T) {
 
 func TestATakenJobIsNeverWithdrawn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := NewDesk()
+		d := NewMailbox()
 		d.Take()
 		result := offering(d)
 		wantRefusal(t, d, 0) // that of another mover

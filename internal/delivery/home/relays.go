@@ -48,15 +48,15 @@ type Lane struct {
 	ElsewhereKind string `json:"sent_elsewhere_kind,omitempty"`
 	// Takeover is zero if the lane's items wait for the end of their leases when the relay dies.
 	Takeover Takeover `json:"takeover,omitzero"`
-	// Turn is nil unless the relay takes turns with others, so that one at a time sends the lane.
-	Turn *Turn `json:"turn,omitempty"`
+	// Bid is nil unless the relay takes turns with others, so that one at a time sends the lane.
+	Bid *Bid `json:"turn,omitempty"`
 	// Bills reports that the receiver bills the items, which its type doesn't tell.
 	Bills bool `json:"bills,omitempty"`
 	machine.Scope
 }
 
-// Turn is a relay's offer to be the one that sends a lane.
-type Turn struct {
+// Bid is a relay's offer to be the one that sends a lane.
+type Bid struct {
 	// Term decides: the relay with the highest sends.
 	Term int64 `json:"term"`
 	// Unable reports that its calls or its claims have failed, so that another relay should take over if it can.

@@ -35,8 +35,8 @@ type Ties struct {
 	// OnPoll is called after each poll with the end of the server's WAL. Only a relay that doesn't stream polls. It must
 	// not block.
 	OnPoll func(position uint64)
-	// Desks has, by lane, where the movers of outbox tables offer their statements.
-	Desks map[string]*handover.Desk
+	// Mailboxes has, by lane, where the movers of outbox tables offer their statements.
+	Mailboxes map[string]*handover.Mailbox
 	// Lanes has the ties of each lane, by its name.
 	Lanes map[string]Lane
 }

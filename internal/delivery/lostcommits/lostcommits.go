@@ -7,7 +7,7 @@
 //   - that history may have had the same identity, and
 //   - the destination hasn't said that the identifier was new to it.
 //
-// It stays in doubt until it is confirmed: by the provider's sums, or by a person (machine.Store.Vouch). Nobody has
+// It stays in doubt until it is confirmed: by the provider's sums, or by a person (machine.Store.ConfirmInDoubt). Nobody has
 // to confirm a message that bills nothing: it matters only for LostTimeNotice.
 package lostcommits
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/purge"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -65,7 +65,7 @@ func Pack(ctx context.Context, db machine.DB, lane string) (packed int64, err er
 func (p *packing) takeTurn(ctx context.Context) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sliceTimeout)
 	defer cancel()
-	task := turn.Task{DB: p.store.DB, Column: turn.Packs, Key: "pack/" + p.lane, Lease: packLease}
+	task := joblease.Task{DB: p.store.DB, Column: joblease.Packs, Key: "pack/" + p.lane, Lease: packLease}
 	mine, err := task.Take(ctx, &p.place)
 	if err != nil || !mine.Mine {
 		return false, err

@@ -3,7 +3,7 @@
 //
 // It only steers who claims. The fence stays the guarantee, so two senders for a moment are harmless.
 //
-// Relays are rivals if they can send the same items of the lane. Each names a term in its row of weir.relays (home.Turn).
+// Relays are rivals if they can send the same items of the lane. Each names a term in its row of weir.relays (home.Bid).
 // THE LIVING RIVAL WITH THE HIGHEST TERM SENDS, and of several the oldest. So when the sender stops or dies, the next one
 // follows without a word. Otherwise a standby takes a higher term:
 //

@@ -12,20 +12,20 @@ import (
 type rival struct {
 	owner     string
 	startedAt time.Time // identifies the process
-	home.Turn
+	home.Bid
 }
 
 // rivalOf returns another relay as a rival. It is none if its lane has other items than ours, or takes no turns.
 func rivalOf(owner string, startedAt time.Time, theirs, ours home.Lane) (_ rival, isRival bool) {
 	sameItems := theirs.Equal(ours.Scope) && theirs.Rules == ours.Rules
-	if theirs.Turn == nil || theirs.Aside != "" || !sameItems {
+	if theirs.Bid == nil || theirs.Aside != "" || !sameItems {
 		return rival{}, false
 	}
-	return rival{owner: owner, startedAt: startedAt, Turn: *theirs.Turn}, true
+	return rival{owner: owner, startedAt: startedAt, Bid: *theirs.Bid}, true
 }
 
 func (r rival) same(other rival) bool {
-	return r.startedAt.Equal(other.startedAt) && r.Turn == other.Turn
+	return r.startedAt.Equal(other.startedAt) && r.Bid == other.Bid
 }
 
 // senderAmong returns the rival that sends instead of me, if there is one.

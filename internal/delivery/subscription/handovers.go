@@ -15,20 +15,22 @@ const (
 
 // handovers decides which moves are offered to a lane, which then claims their items in the same transaction.
 type handovers struct {
-	desks map[string]*handover.Desk // by lane
+	mailboxes map[string]*handover.Mailbox // by lane
 
 	lane  string // of the first item of the latest move that had any
 	small bool   // the latest move has succeeded, and was small and quick
 }
 
-// HandOverTo lets a follower from NewMover offer its moves at the desks of a relay's lanes. Call it before Run.
-func (f *Follower) HandOverTo(desks map[string]*handover.Desk) { f.mover.handovers.desks = desks }
+// HandOverTo lets a follower from NewMover offer its moves at the mailboxes of a relay's lanes. Call it before Run.
+func (f *Follower) HandOverTo(mailboxes map[string]*handover.Mailbox) {
+	f.mover.handovers.mailboxes = mailboxes
+}
 
-// prepare gives a request its desk, if it is to be offered. A look that is unlikely to find a row isn't worth a claim.
+// prepare gives a request its mailbox, if it is to be offered. A look that is unlikely to find a row isn't worth a claim.
 func (h *handovers) prepare(q *request, expectsRows bool) {
-	if h.small && expectsRows && h.desks[h.lane] != nil {
+	if h.small && expectsRows && h.mailboxes[h.lane] != nil {
 		q.lane = h.lane
-		q.desk = h.desks[h.lane]
+		q.mailbox = h.mailboxes[h.lane]
 		q.pageSize = min(q.pageSize, handoverPage)
 	}
 	h.small = false

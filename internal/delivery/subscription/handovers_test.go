@@ -9,17 +9,17 @@ import (
 
 // takingLane takes each move that is offered to the lane events, until the test ends. run returns the move's result.
 func takingLane(w outboxWorld, run func(*handover.Job) error) {
-	desk := handover.NewDesk()
-	w.mover.HandOverTo(map[string]*handover.Desk{"events": desk})
-	desk.Take()
+	mailbox := handover.NewMailbox()
+	w.mover.HandOverTo(map[string]*handover.Mailbox{"events": mailbox})
+	mailbox.Take()
 	go func() {
 		for {
 			select {
 			case <-w.Context().Done():
 				return
-			case <-desk.Offered:
+			case <-mailbox.Offered:
 			}
-			if job := desk.Take(); job != nil {
+			if job := mailbox.Take(); job != nil {
 				job.End(run(job))
 			}
 		}
@@ -90,17 +90,17 @@ func TestWhichMovesAreOffered(t *testing.T) {
 		{"after a slow move", []moved{small, {outcome: "done", took: handoverAfter}}, true, false},
 		{"for another relay's lane", []moved{{outcome: "done", reached: 1, lanes: []string{"hooks"}}}, true, false},
 	} {
-		h := handovers{desks: map[string]*handover.Desk{"events": handover.NewDesk()}}
+		h := handovers{mailboxes: map[string]*handover.Mailbox{"events": handover.NewMailbox()}}
 		for _, r := range c.before {
 			h.noteMoved(r)
 		}
 		q := request{pageSize: largestPage}
 		h.prepare(&q, c.expectsRows)
-		if (q.desk != nil) != c.offered || (q.pageSize == handoverPage) != c.offered {
+		if (q.mailbox != nil) != c.offered || (q.pageSize == handoverPage) != c.offered {
 			t.Errorf("%s: got %+v", c.name, q)
 		}
 		var afterFailure request
-		if h.prepare(&afterFailure, true); afterFailure.desk != nil {
+		if h.prepare(&afterFailure, true); afterFailure.mailbox != nil {
 			t.Errorf("%s: the move after a failed one is offered", c.name)
 		}
 	}

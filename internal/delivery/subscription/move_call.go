@@ -43,8 +43,8 @@ type request struct {
 
 	uncounted counts // for the careful ways
 
-	lane string         // of desk
-	desk *handover.Desk // where the move is offered first; may be nil
+	lane    string            // of mailbox
+	mailbox *handover.Mailbox // where the move is offered first; may be nil
 }
 
 // counts are still to be added to the entry in weir.outbox_tables.
@@ -178,7 +178,7 @@ func (q request) call(ctx context.Context, db DB, sql string, arguments []any, r
 	arguments = slices.Concat([]any{q.subscription, q.pageSize, q.history, q.emptiedAgo, q.place}, arguments)
 	results = slices.Concat([]any{&r.place, &r.outcome, &r.reached, &r.ids, &r.lanes, &r.took}, results)
 	began := time.Now()
-	err := q.desk.Offer(handover.Job{
+	err := q.mailbox.Offer(handover.Job{
 		SQL: sql, Args: arguments, Into: results,
 		IDs: func() []int64 { return r.byLane()[q.lane] },
 	})

@@ -45,7 +45,7 @@ var owners = []struct {
 	{"internal/delivery/purpose", "lane_controls", "it reads which lanes bill, in one statement with their types"},
 	{"internal/delivery/action", "", "it keeps previews, and records what people have confirmed"},
 	{"internal/delivery/inspect", "", "it only reads items, for people"},
-	{"internal/delivery/unvouched", "", "it records which accepted items Stripe's stream may have dropped"},
+	{"internal/delivery/unverified", "", "it records which accepted items Stripe's stream may have dropped"},
 	{"internal/delivery/onpurpose", "", "it only reads which open items wait on purpose"},
 	{"internal/delivery/home", "", "it finds out which copy of the database this is"},
 	{"internal/billing/count", "", "it counts usage, and enqueues an item for each window in the same transaction"},

@@ -126,7 +126,7 @@ func (s *selection) check(a *kit.App) error {
 	switch {
 	case len(names) == 0 && !narrowed && (s.act == admin.Retry || s.act == admin.Replay):
 		return action.Inputf("%s: no items are selected: name ids, or add a filter such as --lane, --order-key or --since", s.act.Name)
-	case len(names) == 0 && !narrowed && s.act != admin.Recover && s.act != admin.Vouch:
+	case len(names) == 0 && !narrowed && s.act != admin.Recover && s.act != admin.ConfirmInDoubt:
 		return action.Inputf("%s: no items are selected: name ids or identifiers, or add a filter such as --tenant; weir list --attention shows the items that need you", s.act.Name)
 	case len(names) > 0 && narrowed:
 		return action.Inputf("%s: use either ids or filters, not both", s.act.Name)

@@ -67,7 +67,7 @@ left, you need --may-bill-twice, which restarts the horizon.`,
 			case a.Action.Given != "" || a.Action.Yes:
 				return action.Inputf("--token already says what to do: remove --as")
 			case as == "confirmed":
-				s.act = admin.Vouch
+				s.act = admin.ConfirmInDoubt
 			default:
 				s.act = admin.RecoverAs(machine.State(as))
 			}

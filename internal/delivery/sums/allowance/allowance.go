@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
-	"github.com/weir-relay/weir/internal/delivery/turn"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -138,7 +138,7 @@ func (l Lender) ForPeriods() Lender { return Lender{of: l.of} }
 
 // Left returns how many requests may be made. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
-	if err := (turn.Task{DB: l.of.DB, Column: turn.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
+	if err := (joblease.Task{DB: l.of.DB, Column: joblease.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
 		return 0, fetch.Wrap("read the allowance", err)
 	}
 	left, err := l.of.left(ctx, l.reserve)

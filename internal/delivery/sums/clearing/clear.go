@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/wait"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 	"github.com/weir-relay/weir/internal/delivery/sums"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -52,8 +52,8 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	ctx, cancel := r.Bound(ctx)
 	defer cancel()
 	began := time.Now()
-	burst, err := turn.Task{
-		DB: r.Keeper(), Column: turn.OldItems, Key: r.Config.Exporter,
+	burst, err := joblease.Task{
+		DB: r.Keeper(), Column: joblease.OldItems, Key: r.Config.Exporter,
 		Lease: min(20*time.Second, age.Memory), Longest: time.Minute,
 	}.Take(ctx, nil)
 	if err != nil || !burst.Mine {

@@ -3,8 +3,8 @@ package lane
 import (
 	"context"
 
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/delivery/sums/allowance"
-	"github.com/weir-relay/weir/internal/delivery/turn"
 )
 
 // Allowance returns the lane's allowance of requests, which the first database keeps.
@@ -19,6 +19,6 @@ func (l *Lane) Spend(ctx context.Context, requests int) error {
 }
 
 // RoundTurns returns the lane's rounds in a database. Nobody ends their turns: each lasts until the next is due.
-func (l *Lane) RoundTurns(db DB) turn.Task {
-	return turn.Task{DB: db, Column: turn.Sums, Key: l.Config.Exporter, Lease: l.Config.Interval}
+func (l *Lane) RoundTurns(db DB) joblease.Task {
+	return joblease.Task{DB: db, Column: joblease.Sums, Key: l.Config.Exporter, Lease: l.Config.Interval}
 }

@@ -12,7 +12,7 @@ CREATE OR REPLACE FUNCTION weir.check_id(given bigint, is_taken boolean)
  SET jit TO 'off'
 AS $function$
 DECLARE
-    mark     bigint := weir.id_mark(0); -- must be read before the queries below
+    mark     bigint := weir.id_check_token(0); -- must be read before the queries below
     is_drawn boolean; -- the id came from the sequence; false if the INSERT gave it, as a restore does
     highest  bigint;
     dated    timestamptz;

@@ -16,7 +16,7 @@ BEGIN
     IF id IS NULL OR differs THEN
         SELECT p.id, p.payload <> existing_item.payload AS differs
           INTO packed
-          FROM weir.packed_twin(existing_item.identity, existing_item.payload) p
+          FROM weir.packed_duplicate(existing_item.identity, existing_item.payload) p
          WHERE p.payload IS NOT NULL;
         IF FOUND AND (id IS NULL OR NOT packed.differs) THEN
             id := packed.id;

@@ -29,7 +29,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     ELSIF reason IS NOT NULL THEN
-        PERFORM weir.attend(item, 'quarantined', reason);
+        PERFORM weir.add_attention(item, 'quarantined', reason);
     END IF;
     RETURN true;
 END

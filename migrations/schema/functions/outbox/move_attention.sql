@@ -11,7 +11,7 @@ BEGIN
     IF delivery.open THEN
         PERFORM nextval('weir.reopenings'); -- see weir.item_epoch()
     ELSIF delivery.attention THEN
-        PERFORM weir.attend(o, delivery.state,
+        PERFORM weir.add_attention(o, delivery.state,
                             coalesce(delivery.quarantine_reason, replace(split_part(delivery.last_error, ':', 1), ' ', '_')))
            FROM weir.outbox o
           WHERE o.id = delivery.id;

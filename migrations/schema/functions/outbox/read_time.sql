@@ -12,7 +12,7 @@ DECLARE
     part  text[];
 BEGIN
     IF given IS NULL THEN
-        problem := weir.lacks(payload, field, 'missing');
+        problem := weir.missing_field_message(payload, field, 'missing');
         RETURN;
     ELSIF jsonb_typeof(value) = 'number' AND given ~ '^-?[0-9]+$' AND length(given) < 20 AND given::numeric BETWEEN -9223372036854775808 AND 9223372036854775807 THEN
         second := given;
@@ -31,10 +31,10 @@ BEGIN
             END IF;
         END IF;
         IF given ~ '^[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]+)?)?$' THEN
-            problem := format('%s_invalid: %s names no time zone: %s: end it in Z, or in an offset such as +01:00', field, field, weir.clip(value));
+            problem := format('%s_invalid: %s names no time zone: %s: end it in Z, or in an offset such as +01:00', field, field, weir.excerpt(value));
             RETURN;
         END IF;
     END IF;
-    problem := format('%s_invalid: %s is neither RFC 3339, as in 2026-03-01T12:00:00Z, nor whole Unix seconds: %s', field, field, weir.clip(value));
+    problem := format('%s_invalid: %s is neither RFC 3339, as in 2026-03-01T12:00:00Z, nor whole Unix seconds: %s', field, field, weir.excerpt(value));
 END
 $function$;

@@ -49,7 +49,7 @@ BEGIN
     END IF;
     IF current_setting('session_replication_role') = 'replica' THEN -- logical replication copies the delivery row too
         RETURN NEW;
-    ELSIF (weir.id_mark(NEW.id) - nullif(current_setting('weir.checked_id', true), '')::bigint <@ '[1,10000]'::int8range) IS NOT TRUE THEN
+    ELSIF (weir.id_check_token(NEW.id) - nullif(current_setting('weir.checked_id', true), '')::bigint <@ '[1,10000]'::int8range) IS NOT TRUE THEN
         NEW.id := weir.check_id(NEW.id, is_taken => false);
     END IF;
 

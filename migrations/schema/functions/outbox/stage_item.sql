@@ -39,19 +39,19 @@ BEGIN
              LIMIT 1;
         END IF;
         IF may_be_packed AND earlier.payload IS DISTINCT FROM item.payload THEN
-            SELECT id, payload INTO packed FROM weir.packed_twin(item.identity, item.payload)
+            SELECT id, payload INTO packed FROM weir.packed_duplicate(item.identity, item.payload)
              WHERE id <> item.id AND payload IS NOT NULL; -- weir.unpack brings an item back under its id
             IF FOUND AND (omit_repeat OR packed.payload = item.payload) THEN
                 RETURN NULL;
             ELSIF FOUND THEN
-                PERFORM weir.refuse_twin(packed.id, item.subject_ref, packed.payload, item.payload);
+                PERFORM weir.refuse_changed_repeat(packed.id, item.subject_ref, packed.payload, item.payload);
             END IF;
         END IF;
         IF earlier.id IS NOT NULL THEN
             IF omit_repeat THEN
                 RETURN NULL;
             ELSIF earlier.payload <> item.payload THEN
-                PERFORM weir.refuse_twin(earlier.id, item.subject_ref, earlier.payload, item.payload);
+                PERFORM weir.refuse_changed_repeat(earlier.id, item.subject_ref, earlier.payload, item.payload);
             ELSIF may_be_packed AND earlier.inserted_at < clock_timestamp() - interval '24 hours' THEN
                 RETURN NULL; -- the existing row may be packed at any moment, and then its key wouldn't conflict
             ELSIF (SELECT xmax <> '0' FROM weir.outbox WHERE id = earlier.id LIMIT 1) IS NOT FALSE THEN

@@ -9,13 +9,13 @@ AS $function$
 DECLARE
     literal  text := payload ->> 'value';
     number   numeric;
-    too_long text := 'invalid_value: value has more than 15 digits or 12 decimals: ' || weir.clip(payload -> 'value') || ': round it';
+    too_long text := 'invalid_value: value has more than 15 digits or 12 decimals: ' || weir.excerpt(payload -> 'value') || ': round it';
 BEGIN
     IF literal IS NULL THEN
-        RETURN weir.lacks(payload, 'value', 'missing');
+        RETURN weir.missing_field_message(payload, 'value', 'missing');
     ELSIF jsonb_typeof(payload -> 'value') NOT IN ('number', 'string')
           OR literal !~ '^-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?$' THEN
-        RETURN 'invalid_value: value is not a number: ' || weir.clip(payload -> 'value');
+        RETURN 'invalid_value: value is not a number: ' || weir.excerpt(payload -> 'value');
     ELSIF length(literal) > 64 THEN
         RETURN too_long;
     ELSIF literal ~ '^[-0.]+(?:[eE]|$)' THEN

@@ -16,7 +16,7 @@ DECLARE
     only_new text;
 BEGIN
     -- A row that was created after the settings were applied has no earlier item. The day allows for any clock and zone.
-    IF entry.earlier_prefixes <> '{}' AND weir.keys_may_recur(entry) AND weir.twin_entry(entry) IS NULL
+    IF entry.earlier_prefixes <> '{}' AND weir.keys_may_recur(entry) AND weir.overlapping_entry(entry) IS NULL
        AND (marks OR weir.creation_column(entry) IS NOT NULL) THEN
         only_new := format($sql$
                AND CASE WHEN may_repeat OR row_created_at BETWEEN %L AND now() + interval '1 day' THEN true

@@ -6,17 +6,17 @@ CREATE OR REPLACE FUNCTION weir.move_error(entry weir.outbox_tables, error text,
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    twin constant text := weir.twin_entry(entry);
+    overlapping constant text := weir.overlapping_entry(entry);
     cure constant text := CASE WHEN entry.settings ? 'set' THEN 'mark' ELSE 'delete' END;
     more text;
 BEGIN
     IF marking AND state IN ('42P01', '42883', '42704') THEN
         RETURN error || ': give the table''s trigger functions their own path, with ALTER FUNCTION … SET search_path = public, pg_temp';
     ELSIF state IN ('WE001', 'WR003') AND entry.settings @? '$.items[*] ? (!exists(@.subject_ref))' THEN
-        IF twin IS NOT NULL THEN
+        IF overlapping IS NOT NULL THEN
             RETURN format('%s, and subscriptions.%s sends this table to the same lane. To send a row twice, give one item another '
                           'name, and set its lane. Otherwise let their settings pending exclude each other, and %s this row',
-                          error, twin, cure);
+                          error, overlapping, cure);
         END IF;
         IF weir.keys_may_recur(entry) AND weir.creation_column(entry) IS NULL THEN
             more := '. To let weir recognise a repeat, set key to the event''s own id, or add a column created_at';

@@ -46,7 +46,7 @@ BEGIN
                ARRAY(SELECT exporter || ' ' || subject_ref FROM weir_wanted WHERE NOT may_repeat) AS must_be_new,
                ARRAY(SELECT exporter || ' ' || subject_ref FROM added) AS new$sql$, wanted, weir.insert_items_sql(entry));
 
-    IF weir.keys_may_recur(entry) AND weir.twin_entry(entry) IS NULL THEN
+    IF weir.keys_may_recur(entry) AND weir.overlapping_entry(entry) IS NULL THEN
         comparing := format($sql$%1$s, compared AS MATERIALIZED (
             SELECT w.*, r.*
               FROM weir_wanted w, weir.recognise_item(w, %2$L, CASE WHEN may_repeat THEN '{}' ELSE %3$L::text[] END, %4$L) r

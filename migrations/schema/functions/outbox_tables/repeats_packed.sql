@@ -6,15 +6,15 @@ CREATE OR REPLACE FUNCTION weir.repeats_packed(item record)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    twin record;
+    duplicate record;
 BEGIN
     SELECT *
-      INTO twin
-      FROM weir.packed_twin(weir.identity(item.tenant_key, item.subject_kind, item.subject_ref, item.exporter,
+      INTO duplicate
+      FROM weir.packed_duplicate(weir.identity(item.tenant_key, item.subject_kind, item.subject_ref, item.exporter,
                                           item.destination_account, item.mode, item.mapping_version), item.payload);
-    IF twin.payload <> item.payload THEN
-        PERFORM weir.refuse_twin(twin.id, item.subject_ref, twin.payload, item.payload);
+    IF duplicate.payload <> item.payload THEN
+        PERFORM weir.refuse_changed_repeat(duplicate.id, item.subject_ref, duplicate.payload, item.payload);
     END IF;
-    RETURN twin.payload IS NOT NULL; -- NULL if the item is removed or unpacked, which the INSERT then notices
+    RETURN duplicate.payload IS NOT NULL; -- NULL if the item is removed or unpacked, which the INSERT then notices
 END
 $function$;

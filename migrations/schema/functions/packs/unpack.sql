@@ -11,7 +11,7 @@ AS $function$
 DECLARE
     named   bigint[] := ARRAY(SELECT weir.packed_id(i) FROM unnest(identities) i);
     k       record;
-    twin    record;
+    duplicate    record;
     members weir.packed_items[];
     ids     bigint[];
     waiting integer;
@@ -29,16 +29,16 @@ BEGIN
          WHERE p.pack = k.id
            AND p.id IN (SELECT unnest(named)) IS TRUE;
         CONTINUE WHEN ids IS NULL;
-        FOR twin IN SELECT o.id, o.payload, d.state, m.id AS original
+        FOR duplicate IN SELECT o.id, o.payload, d.state, m.id AS original
                       FROM unnest(members) m, weir.by_identity(m.identity) o,
                            LATERAL (SELECT state FROM weir.deliveries WHERE id = o.id FOR UPDATE) d
         LOOP
-            PERFORM weir.announce(k.exporter, jsonb_build_object(twin.state, 1));
+            PERFORM weir.announce(k.exporter, jsonb_build_object(duplicate.state, 1));
             INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reason)
-            VALUES ('weir', 'abandon', twin.id, twin.state, twin.state,
-                    left(format('it repeated item %s, with the payload %s', twin.original, twin.payload), 2000));
-            WITH state AS (DELETE FROM weir.deliveries WHERE id = twin.id)
-            DELETE FROM weir.outbox WHERE id = twin.id;
+            VALUES ('weir', 'abandon', duplicate.id, duplicate.state, duplicate.state,
+                    left(format('it repeated item %s, with the payload %s', duplicate.original, duplicate.payload), 2000));
+            WITH state AS (DELETE FROM weir.deliveries WHERE id = duplicate.id)
+            DELETE FROM weir.outbox WHERE id = duplicate.id;
         END LOOP;
         UPDATE weir.packs
            SET id_steps = ARRAY(SELECT CASE WHEN id + step <> ALL (ids) THEN step END FROM unnest(id_steps) step),

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 )
 
 // SampleAfter is how long a bucket must have waited before half of the requests go to a sample of recent usage.
@@ -72,5 +72,5 @@ SELECT exporter, sum(provider)::bigint, sum(weir)::bigint, sum(unclear)::bigint,
          UNION ALL
         SELECT exporter, 0, 0, 0, 1
           FROM weir.suspects s
-         WHERE settled_at IS NULL AND NOT ` + unvouched.RowSQL + `) AS noted (exporter, provider, weir, unclear, suspects)
+         WHERE settled_at IS NULL AND NOT ` + unverified.RowSQL + `) AS noted (exporter, provider, weir, unclear, suspects)
  GROUP BY exporter`

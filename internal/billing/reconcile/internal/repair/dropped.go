@@ -16,16 +16,16 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 	"github.com/weir-relay/weir/internal/delivery/sums/proof"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 	"github.com/weir-relay/weir/machine"
 )
 
-// The sums decide about the items that Stripe's stream may have dropped: see package unvouched.
+// The sums decide about the items that Stripe's stream may have dropped: see package unverified.
 
 // HurryUnvouched makes the first candidates of their buckets.
 func HurryUnvouched(ctx context.Context, r *lane.Run, s compare.Scope, candidates map[lane.Key]*compare.Bucket) error {
 	return r.Each(func(d *lane.Shard) error {
-		ids, err := unvouched.Items(ctx, d.DB, r.Config.Exporter)
+		ids, err := unverified.Items(ctx, d.DB, r.Config.Exporter)
 		if err != nil || len(ids) == 0 {
 			return err
 		}
@@ -79,7 +79,7 @@ func (r *Repairer) rejectDropped(ctx context.Context, f *compare.Comparison) (ag
 
 // unvouchedIn returns a bucket's unvouched items, the latest first.
 func unvouchedIn(ctx context.Context, d *lane.Shard, b *compare.Bucket) (found []ledger.Entry, err error) {
-	all, err := unvouched.Items(ctx, d.DB, d.Config.Exporter)
+	all, err := unverified.Items(ctx, d.DB, d.Config.Exporter)
 	if err != nil {
 		return nil, err
 	}

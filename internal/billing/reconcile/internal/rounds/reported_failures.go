@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
-	"github.com/weir-relay/weir/internal/delivery/unvouched"
+	"github.com/weir-relay/weir/internal/delivery/unverified"
 )
 
 // A failure with a named item is resolved once the item is finished or gone. One without is resolved once no item from
@@ -17,8 +17,8 @@ UPDATE weir.suspects s
    AND s.settled_at IS NULL
    AND CASE WHEN s.identity IS NOT NULL
             THEN NOT EXISTS (SELECT FROM weir.items_by_identity(ARRAY[s.identity]) WHERE state NOT IN ('rejected', 'confirmed'))
-            WHEN ` + unvouched.RowSQL + `
-            THEN NOT EXISTS (SELECT FROM ` + unvouched.ItemSQL + `)
+            WHEN ` + unverified.RowSQL + `
+            THEN NOT EXISTS (SELECT FROM ` + unverified.ItemSQL + `)
             ELSE s.reported_at < $2
              AND NOT EXISTS (
                  SELECT FROM weir.deliveries d

@@ -1,4 +1,4 @@
-package turn_test
+package joblease_test
 
 import (
 	"testing"

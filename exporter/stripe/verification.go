@@ -36,8 +36,8 @@ const (
 	maxRefusedCustomers = 10_000
 )
 
-// vouching has what the latest single calls say about meters and customers. It is safe for concurrent use.
-type vouching struct {
+// verification has what the latest single calls say about meters and customers. It is safe for concurrent use.
+type verification struct {
 	features map[string]Feature
 	lapsed   chan struct{} // signalled when lapses has entries
 
@@ -72,8 +72,8 @@ type lapseKey struct {
 	forAll bool
 }
 
-func newVouching(features map[string]Feature) *vouching {
-	return &vouching{
+func newVerification(features map[string]Feature) *verification {
+	return &verification{
 		features:  features,
 		lapsed:    make(chan struct{}, 1),
 		meters:    map[string]*meterRecord{},
@@ -90,17 +90,17 @@ func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) 
 	}
 	switch {
 	case o.Kind == exporter.Quarantined:
-		e.vouching.refuse(ev, refusedCall{at: e.now(), outcome: o})
+		e.verification.refuse(ev, refusedCall{at: e.now(), outcome: o})
 	case o.Kind == exporter.Accepted && o.Code != exporter.Duplicate && fitsTheStream(ev):
 		adds, _ := e.account.Adds(ev.Meter)
-		e.vouching.accept(ev, adds, began, e.now())
+		e.verification.accept(ev, adds, began, e.now())
 	}
 }
 
 // accept records an accepted single call. That clears only the refusals from before the call began. adds says whether
 // the meter adds up its events. If it doesn't, it is forgotten: it may have been replaced by a meter with another
 // formula.
-func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
+func (v *verification) accept(ev *payload.Event, adds bool, began, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if r, refused := v.customers[ev.Customer]; refused && began.After(r.at) {
@@ -130,7 +130,7 @@ func (v *vouching) accept(ev *payload.Event, adds bool, began, now time.Time) {
 
 // refuse records a refused single call, and a lapse for the items that were streamed before it. Of consecutive refusals
 // of a whole meter or of an unknown customer, only the first adds a lapse.
-func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
+func (v *verification) refuse(ev *payload.Event, r refusedCall) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	m := v.meters[ev.Meter]
@@ -151,7 +151,7 @@ func (v *vouching) refuse(ev *payload.Event, r refusedCall) {
 	v.validTo = time.Time{}
 }
 
-func (v *vouching) refuseCustomer(ev *payload.Event, r refusedCall) {
+func (v *verification) refuseCustomer(ev *payload.Event, r refusedCall) {
 	if _, known := v.customers[ev.Customer]; !known {
 		if len(v.customers) >= maxRefusedCustomers {
 			clear(v.customers) // their next single calls will be refused again, which restores the entries
@@ -179,13 +179,13 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-func (v *vouching) announce() {
+func (v *verification) announce() {
 	close(v.verdict)
 	v.verdict = make(chan struct{})
 }
 
 // addLapse notes that the stream may have dropped events between a time and a refusal.
-func (v *vouching) addLapse(meter string, customers []string, from time.Time, r refusedCall) {
+func (v *verification) addLapse(meter string, customers []string, from time.Time, r refusedCall) {
 	from = from.Add(-validatedWithin)
 	key := lapseKey{meter: meter, forAll: customers == nil}
 	l := v.lapses[key]
@@ -206,7 +206,7 @@ func (v *vouching) addLapse(meter string, customers []string, from time.Time, r 
 	}
 }
 
-func (v *vouching) takeLapses() (all []exporter.Lapse) {
+func (v *verification) takeLapses() (all []exporter.Lapse) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for l := range maps.Values(v.lapses) {
@@ -217,7 +217,7 @@ func (v *vouching) takeLapses() (all []exporter.Lapse) {
 }
 
 // namesOf returns the names by which payloads refer to a meter.
-func (v *vouching) namesOf(meter string) []string {
+func (v *verification) namesOf(meter string) []string {
 	names := []string{meter}
 	for name, feature := range v.features {
 		if feature.Meter == meter {
@@ -228,7 +228,7 @@ func (v *vouching) namesOf(meter string) []string {
 }
 
 // names returns the meters whose items may overflow now, under each name by which a payload can refer to them.
-func (v *vouching) names(now time.Time) map[string]string {
+func (v *verification) names(now time.Time) map[string]string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if now.Before(v.validTo) {
@@ -254,7 +254,7 @@ func (v *vouching) names(now time.Time) map[string]string {
 //
 // An item that may have reached the stream already can't change its route. So it is withheld only while Stripe refuses
 // its meter: the stream would then drop the resend, and weir would count it as accepted.
-func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, awaitsCustomer bool) {
+func (v *verification) withhold(m member, now time.Time) (held *exporter.Outcome, awaitsCustomer bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	meter := v.meters[m.event.Meter]
@@ -263,26 +263,26 @@ func (v *vouching) withhold(m member, now time.Time) (held *exporter.Outcome, aw
 	case meter == nil: // another relay has chosen its route
 		return nil, false
 	case !m.item.Untried && concernsMeter(meter.refused.outcome.Code):
-		return postpone(codeUnvouched, "it must be repeated on the stream, and Stripe refuses its meter", verifiedFor), false
+		return postpone(codeUnverified, "it must be repeated on the stream, and Stripe refuses its meter", verifiedFor), false
 	case !m.item.Untried:
 		return nil, false
 	case !meter.isVerified(now):
-		return postpone(codeUnvouched, "no single call has lately been accepted for its meter", time.Millisecond), false
+		return postpone(codeUnverified, "no single call has lately been accepted for its meter", time.Millisecond), false
 	case customerRefused:
-		return postpone(codeUnvouched, "Stripe has refused a single call for its customer", customerVerdictWait), true
+		return postpone(codeUnverified, "Stripe has refused a single call for its customer", customerVerdictWait), true
 	}
 	return nil, false
 }
 
-// codeUnvouched is the code of an item that was claimed for the stream, but withheld because single calls haven't
+// codeUnverified is the code of an item that was claimed for the stream, but withheld because single calls haven't
 // verified its meter or customer.
-const codeUnvouched = "unvouched"
+const codeUnverified = "unvouched"
 
 // awaitCustomers waits for the next single call of each member's customer, whom Stripe has refused before. That call is
 // usually in flight already, which is why the member overflowed. If Stripe refuses the customer again after the member
 // was claimed, the member is quarantined with the same reason. If Stripe accepts the call, the member is due at once.
 // Without this, a large backlog of an unknown customer would be quarantined at only one item for each claim.
-func (v *vouching) awaitCustomers(ctx context.Context, members []member, claimed time.Time) {
+func (v *verification) awaitCustomers(ctx context.Context, members []member, claimed time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, customerVerdictWait)
 	defer cancel()
 	for {

@@ -1,5 +1,5 @@
 -- Returns the name of another entry that can make the same item of the same row, or NULL.
-CREATE OR REPLACE FUNCTION weir.twin_entry(entry weir.outbox_tables)
+CREATE OR REPLACE FUNCTION weir.overlapping_entry(entry weir.outbox_tables)
  RETURNS text
  LANGUAGE sql
  STABLE

@@ -1,4 +1,4 @@
-package turn_test
+package joblease_test
 
 import (
 	"context"
@@ -10,12 +10,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-relay/weir/internal/delivery/turn"
+	"github.com/weir-relay/weir/internal/delivery/joblease"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
 
-func take(t *testing.T, when string, task turn.Task, want bool) turn.Turn {
+func take(t *testing.T, when string, task joblease.Task, want bool) joblease.Lease {
 	t.Helper()
 	got, err := task.Take(t.Context(), nil)
 	if err != nil || got.Mine != want {
@@ -24,7 +24,7 @@ func take(t *testing.T, when string, task turn.Task, want bool) turn.Turn {
 	return got
 }
 
-func end(t *testing.T, mine turn.Turn, rest time.Duration) {
+func end(t *testing.T, mine joblease.Lease, rest time.Duration) {
 	t.Helper()
 	if err := mine.End(t.Context(), rest, ""); err != nil {
 		t.Fatal(err)
@@ -34,11 +34,11 @@ func end(t *testing.T, mine turn.Turn, rest time.Duration) {
 // One relay has each turn. A lower interval holds at once, and a relay that was overtaken ends nobody's turn.
 func TestTurns(t *testing.T) {
 	db := pgtest.Migrated(t)
-	for key, column := range map[string]turn.Column{
-		"scan": turn.Scan, "periods": turn.Periods, "sums": turn.Sums, "old": turn.OldItems, "invoices": turn.Invoices,
+	for key, column := range map[string]joblease.Column{
+		"scan": joblease.Scan, "periods": joblease.Periods, "sums": joblease.Sums, "old": joblease.OldItems, "invoices": joblease.Invoices,
 	} {
 		t.Run(key, func(t *testing.T) {
-			task := turn.Task{DB: relaytest.Pool(t, db), Column: column, Key: key, Lease: 24 * time.Hour}
+			task := joblease.Task{DB: relaytest.Pool(t, db), Column: column, Key: key, Lease: 24 * time.Hour}
 			var relays sync.WaitGroup
 			var winners atomic.Int64
 			for range 8 {
@@ -70,7 +70,7 @@ func TestTurns(t *testing.T) {
 
 // stoppingDB stops its relay while a query is on its way to the server, which runs it all the same.
 type stoppingDB struct {
-	turn.DB
+	joblease.DB
 	stop context.CancelFunc
 }
 
@@ -85,7 +85,7 @@ func (db stoppingDB) Query(ctx context.Context, sql string, args ...any) (pgx.Ro
 }
 
 func TestRelayThatStopsWhileItAsksKeepsNoTurn(t *testing.T) {
-	task := turn.Task{DB: relaytest.Pool(t, pgtest.Migrated(t)), Column: turn.Sums, Key: "a", Lease: time.Hour}
+	task := joblease.Task{DB: relaytest.Pool(t, pgtest.Migrated(t)), Column: joblease.Sums, Key: "a", Lease: time.Hour}
 	if err := task.Enrol(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func TestProgress(t *testing.T) {
 		}
 		defer conn.Close(t.Context())
 		var rounds int
-		mine, err := turn.Task{DB: conn, Column: turn.Invoices, Key: "a", Lease: 48 * time.Hour}.Take(t.Context(), &rounds)
+		mine, err := joblease.Task{DB: conn, Column: joblease.Invoices, Key: "a", Lease: 48 * time.Hour}.Take(t.Context(), &rounds)
 		if err != nil || !mine.Mine || rounds != i || mine.Wait != 48*time.Hour {
 			t.Fatalf("%s: %+v after %d rounds, %v", mode, mine, rounds, err)
 		}
@@ -128,7 +128,7 @@ func TestProgress(t *testing.T) {
 
 func TestScanWithAnOldResultHasALongLease(t *testing.T) {
 	db := pgtest.Migrated(t)
-	task := turn.Task{DB: relaytest.Pool(t, db), Column: turn.Scan, Key: "a", Lease: time.Minute}
+	task := joblease.Task{DB: relaytest.Pool(t, db), Column: joblease.Scan, Key: "a", Lease: time.Minute}
 	for _, want := range []time.Duration{time.Minute, time.Hour} {
 		if got := take(t, "due", task, true).Wait; got != want {
 			t.Errorf("want %s, got %s", want, got)

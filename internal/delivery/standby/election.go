@@ -29,7 +29,7 @@ const (
 	headStart = 10 * time.Second
 )
 
-// Lane is what a Turn needs of its lane.
+// Lane is what a Election needs of its lane.
 type Lane interface {
 	// Busy reports whether the lane sends items, or has some that it should.
 	Busy() bool
@@ -47,8 +47,8 @@ type Lane interface {
 	CheckOverflow(ctx context.Context) bool
 	// Streaming reports whether this relay reads the WAL.
 	Streaming() bool
-	// TurnChanged is called after StandsBy has changed.
-	TurnChanged()
+	// StandbyChanged is called after StandsBy has changed.
+	StandbyChanged()
 }
 
 // Config is what New needs.
@@ -61,16 +61,16 @@ type Config struct {
 	Log   *slog.Logger
 }
 
-// Turn knows whether this relay sends a lane or stands by. It is safe for concurrent use. A nil Turn always sends.
-type Turn struct {
+// Election knows whether this relay sends a lane or stands by. It is safe for concurrent use. A nil Election always sends.
+type Election struct {
 	config Config
 	wake   chan struct{}
 
 	mu       sync.Mutex
-	offer    *home.Turn // nil unless the relay runs; never changed, only replaced
-	rivals   []rival    // by the latest report
-	changed  bool       // those differ from the report before
-	reported bool       // there has been one
+	offer    *home.Bid // nil unless the relay runs; never changed, only replaced
+	rivals   []rival   // by the latest report
+	changed  bool      // those differ from the report before
+	reported bool      // there has been one
 	standsBy bool
 	sawItems time.Time
 
@@ -85,147 +85,147 @@ type Turn struct {
 }
 
 // New returns a turn that takes no part before Join.
-func New(c Config) *Turn { return &Turn{config: c, wake: make(chan struct{}, 1)} }
+func New(c Config) *Election { return &Election{config: c, wake: make(chan struct{}, 1)} }
 
 // Join makes the relay a rival of the others. Call it before its first report.
-func (t *Turn) Join() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.offer = &home.Turn{Slot: t.config.Slot}
+func (e *Election) Join() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.offer = &home.Bid{Slot: e.config.Slot}
 }
 
 // Leave lets the next relay send at once, while this one finishes its calls.
-func (t *Turn) Leave() {
-	if t == nil {
+func (e *Election) Leave() {
+	if e == nil {
 		return
 	}
-	t.mu.Lock()
-	awaited := len(t.rivals) > 0
-	t.offer = nil
-	t.rivals = nil
-	t.reported = false
-	t.standsBy = false
-	t.mu.Unlock()
+	e.mu.Lock()
+	awaited := len(e.rivals) > 0
+	e.offer = nil
+	e.rivals = nil
+	e.reported = false
+	e.standsBy = false
+	e.mu.Unlock()
 	if awaited {
-		t.config.Peers.Hurry()
+		e.config.Peers.Hurry()
 	}
 }
 
 // Offer returns what the relay's row should say.
-func (t *Turn) Offer() *home.Turn {
-	if t == nil {
+func (e *Election) Offer() *home.Bid {
+	if e == nil {
 		return nil
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.offer
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.offer
 }
 
 // StandsBy reports whether another relay sends the lane.
-func (t *Turn) StandsBy() bool {
-	if t == nil {
+func (e *Election) StandsBy() bool {
+	if e == nil {
 		return false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.standsBy
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.standsBy
 }
 
 // SawItems tells a standby that the lane may have items, which somebody has to send.
-func (t *Turn) SawItems() {
-	t.mu.Lock()
-	t.sawItems = time.Now()
-	t.mu.Unlock()
-	t.notify()
+func (e *Election) SawItems() {
+	e.mu.Lock()
+	e.sawItems = time.Now()
+	e.mu.Unlock()
+	e.notify()
 }
 
 // Watches reports whether the relay stands by while items flow.
-func (t *Turn) Watches() bool {
-	if t == nil {
+func (e *Election) Watches() bool {
+	if e == nil {
 		return false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.standsBy && time.Since(t.sawItems) < 2*lookUsually
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.standsBy && time.Since(e.sawItems) < 2*lookUsually
 }
 
-func (t *Turn) notify() {
+func (e *Election) notify() {
 	select {
-	case t.wake <- struct{}{}:
+	case e.wake <- struct{}{}:
 	default:
 	}
 }
 
 // Saw takes the relays that a report has found. That doesn't tell which are dead, so only the first one decides anything.
-func (t *Turn) Saw(me home.Relay, others []home.Relay) {
-	if t == nil {
+func (e *Election) Saw(me home.Relay, others []home.Relay) {
+	if e == nil {
 		return
 	}
 	var rivals []rival
 	for _, other := range others {
-		if r, isRival := rivalOf(other.Owner, other.StartedAt, other.Lanes[t.config.Name], me.Lanes[t.config.Name]); isRival {
+		if r, isRival := rivalOf(other.Owner, other.StartedAt, other.Lanes[e.config.Name], me.Lanes[e.config.Name]); isRival {
 			rivals = append(rivals, r)
 		}
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.offer == nil {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.offer == nil {
 		return
 	}
-	if !t.reported {
-		_, t.standsBy = senderAmong(rival{startedAt: me.StartedAt, Turn: *t.offer}, rivals)
+	if !e.reported {
+		_, e.standsBy = senderAmong(rival{startedAt: me.StartedAt, Bid: *e.offer}, rivals)
 	}
-	if !slices.EqualFunc(rivals, t.rivals, rival.same) {
-		t.changed = true
-		t.notify()
+	if !slices.EqualFunc(rivals, e.rivals, rival.same) {
+		e.changed = true
+		e.notify()
 	}
-	t.rivals = rivals
-	t.reported = true
+	e.rivals = rivals
+	e.reported = true
 }
 
 // Job returns the job that passes the turn on.
-func (t *Turn) Job() job.Job {
-	return job.Paced(job.Job{Wake: t.wake, Least: lookOften}, t.step)
+func (e *Election) Job() job.Job {
+	return job.Paced(job.Job{Wake: e.wake, Least: lookOften}, e.step)
 }
 
 // step looks at the rivals if there is a reason to, and returns the pause until the next step.
-func (t *Turn) step(ctx context.Context) time.Duration {
-	t.mu.Lock()
-	alone, changed, standsBy := len(t.rivals) == 0, t.changed, t.standsBy
-	t.changed = false
-	t.mu.Unlock()
+func (e *Election) step(ctx context.Context) time.Duration {
+	e.mu.Lock()
+	alone, changed, standsBy := len(e.rivals) == 0, e.changed, e.standsBy
+	e.changed = false
+	e.mu.Unlock()
 	if !standsBy {
 		if alone {
-			t.setUnable(false)
+			e.setUnable(false)
 			return job.Never
 		}
-		t.setUnable(t.isUnable(ctx))
-		noOverflow := t.config.Lane.OverflowUnreached() >= patience
-		t.change(func(offer *home.Turn) { offer.NoOverflow = noOverflow })
-		if !changed && !t.config.Lane.Busy() {
+		e.setUnable(e.isUnable(ctx))
+		noOverflow := e.config.Lane.OverflowUnreached() >= patience
+		e.change(func(offer *home.Bid) { offer.NoOverflow = noOverflow })
+		if !changed && !e.config.Lane.Busy() {
 			return lookUsually
 		}
 	}
-	pause, err := t.look(connect.Patient(ctx, false))
+	pause, err := e.look(connect.Patient(ctx, false))
 	if err != nil {
-		t.config.Log.Debug("the lane's sender is unknown", "error", err) // the relay's other checks report the cause
+		e.config.Log.Debug("the lane's sender is unknown", "error", err) // the relay's other checks report the cause
 		return lookUsually
 	}
 	return pause
 }
 
 // look reads the rivals, and finds out who sends.
-func (t *Turn) look(ctx context.Context) (pause time.Duration, err error) {
+func (e *Election) look(ctx context.Context) (pause time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
-	self, offer := t.config.Peers.Self(), t.Offer()
-	rows, err := takeover.ReadRelays(ctx, t.config.DB, self.StartedAt)
+	self, offer := e.config.Peers.Self(), e.Offer()
+	rows, err := takeover.ReadRelays(ctx, e.config.DB, self.StartedAt)
 	if err != nil || offer == nil {
 		return lookUsually, err
 	}
 	var rivals []rival
 	for _, row := range rows {
-		r, isRival := rivalOf(row.Owner, row.StartedAt, row.Lanes[t.config.Name], self.Lanes[t.config.Name])
+		r, isRival := rivalOf(row.Owner, row.StartedAt, row.Lanes[e.config.Name], self.Lanes[e.config.Name])
 		if isRival && !row.LockIsFree && !row.StartedAt.Equal(self.StartedAt) {
 			rivals = append(rivals, r)
 		}
@@ -236,86 +236,86 @@ func (t *Turn) look(ctx context.Context) (pause time.Duration, err error) {
 		}
 		return 0
 	}
-	sender, found := senderAmong(rival{startedAt: self.StartedAt, Turn: *offer}, rivals)
+	sender, found := senderAmong(rival{startedAt: self.StartedAt, Bid: *offer}, rivals)
 	if found {
-		t.standBy(sender)
-		return t.watch(ctx, sender, silenceOf(sender.startedAt) > silentAfter)
+		e.standBy(sender)
+		return e.watch(ctx, sender, silenceOf(sender.startedAt) > silentAfter)
 	}
-	t.send("the other has stopped")
-	if silenceOf(self.StartedAt) >= renewEvery && t.config.Lane.Busy() {
-		err = t.config.Peers.Renew(ctx)
+	e.send("the other has stopped")
+	if silenceOf(self.StartedAt) >= renewEvery && e.config.Lane.Busy() {
+		err = e.config.Peers.Renew(ctx)
 	}
 	return lookUsually, err
 }
 
 // isUnable reports whether the sender should leave the lane to a relay that can do the work.
-func (t *Turn) isUnable(ctx context.Context) bool {
-	if !t.config.Lane.MayClaim() {
+func (e *Election) isUnable(ctx context.Context) bool {
+	if !e.config.Lane.MayClaim() {
 		return true
 	}
 	now := time.Now()
-	failing, succeeded := t.config.Lane.Failing()
-	if !failing || t.failingSince.IsZero() || succeeded.After(t.failingSince) {
-		t.failingSince = now
+	failing, succeeded := e.config.Lane.Failing()
+	if !failing || e.failingSince.IsZero() || succeeded.After(e.failingSince) {
+		e.failingSince = now
 		return false
 	}
-	if now.Sub(t.failingSince) >= patience && !now.Before(t.nextCheck) {
-		if t.check(ctx) {
-			t.failingSince = time.Now() // its items are at fault
+	if now.Sub(e.failingSince) >= patience && !now.Before(e.nextCheck) {
+		if e.check(ctx) {
+			e.failingSince = time.Now() // its items are at fault
 		}
-		t.nextCheck = time.Now().Add(3 * patience) // the lane has probes of its own
+		e.nextCheck = time.Now().Add(3 * patience) // the lane has probes of its own
 	}
-	return t.failedAt.After(t.failingSince)
+	return e.failedAt.After(e.failingSince)
 }
 
 // check reports whether the destination passes a check.
-func (t *Turn) check(ctx context.Context) bool {
+func (e *Election) check(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	err := t.config.Lane.Check(ctx)
+	err := e.config.Lane.Check(ctx)
 	if err != nil {
-		t.config.Log.Debug("this relay can't send the lane", "error", err)
-		t.failedAt = time.Now()
+		e.config.Log.Debug("this relay can't send the lane", "error", err)
+		e.failedAt = time.Now()
 	}
 	return err == nil
 }
 
 // watch takes the turn if the sender doesn't do the work, or this relay would do it sooner.
-func (t *Turn) watch(ctx context.Context, sender rival, silent bool) (pause time.Duration, err error) {
+func (e *Election) watch(ctx context.Context, sender rival, silent bool) (pause time.Duration, err error) {
 	due := false
 	if silent {
-		if due, err = t.config.Lane.HasDue(ctx); err != nil {
+		if due, err = e.config.Lane.HasDue(ctx); err != nil {
 			return 0, err
 		}
 	}
 	switch {
 	case !due:
-		t.dueSince = time.Time{}
-	case t.dueSince.IsZero():
-		t.dueSince = time.Now()
+		e.dueSince = time.Time{}
+	case e.dueSince.IsZero():
+		e.dueSince = time.Now()
 	}
-	readsWAL := t.config.Lane.Streaming() && (sender.Slot == "" || sender.Slot == t.config.Slot)
-	offer := t.Offer()
+	readsWAL := e.config.Lane.Streaming() && (sender.Slot == "" || sender.Slot == e.config.Slot)
+	offer := e.Offer()
 	leftForOverflow := offer != nil && offer.NoOverflow && !sender.NoOverflow
 	why := ""
 	awaitsOverflow := false
 	switch {
 	case sender.Unable:
 		why = "the other can't send"
-	case due && time.Since(t.dueSince) >= silentAfter:
+	case due && time.Since(e.dueSince) >= silentAfter:
 		why = "the other is silent"
 	case readsWAL:
 		why = "it reads the WAL"
-		awaitsOverflow = leftForOverflow && !t.reachesOverflow(ctx)
+		awaitsOverflow = leftForOverflow && !e.reachesOverflow(ctx)
 	case sender.NoOverflow:
 		why = "the other can't reach the provider's stream"
-		awaitsOverflow = !t.reachesOverflow(ctx)
+		awaitsOverflow = !e.reachesOverflow(ctx)
 	}
 	switch {
-	case why != "" && !awaitsOverflow && t.isAble(ctx):
-		t.change(func(offer *home.Turn) { *offer = home.Turn{Term: sender.Term + 1, Slot: offer.Slot} })
-		t.send(why)
-	case t.Watches() && !silent:
+	case why != "" && !awaitsOverflow && e.isAble(ctx):
+		e.change(func(offer *home.Bid) { *offer = home.Bid{Term: sender.Term + 1, Slot: offer.Slot} })
+		e.send(why)
+	case e.Watches() && !silent:
 		return lookOften, nil
 	case why != "": // no poll wakes a standby that reads the WAL
 		return patience, nil
@@ -327,15 +327,15 @@ func (t *Turn) watch(ctx context.Context, sender rival, silent bool) (pause time
 
 // isAble reports whether a standby would get items through. If its checks have just failed, the destination may have been
 // down for all, and the sender gets a head start.
-func (t *Turn) isAble(ctx context.Context) bool {
-	if time.Now().Before(t.nextCheck) || !t.config.Lane.MayClaim() {
+func (e *Election) isAble(ctx context.Context) bool {
+	if time.Now().Before(e.nextCheck) || !e.config.Lane.MayClaim() {
 		return false
 	}
 	switch {
-	case !t.check(ctx):
-		t.nextCheck = time.Now().Add(patience)
-	case time.Since(t.failedAt) < patience+headStart:
-		t.nextCheck = time.Now().Add(headStart)
+	case !e.check(ctx):
+		e.nextCheck = time.Now().Add(patience)
+	case time.Since(e.failedAt) < patience+headStart:
+		e.nextCheck = time.Now().Add(headStart)
 	default:
 		return true
 	}
@@ -344,60 +344,60 @@ func (t *Turn) isAble(ctx context.Context) bool {
 
 // reachesOverflow reports whether a standby would get items to the provider's stream. After a failure it takes two checks,
 // since the stream may have been down for all.
-func (t *Turn) reachesOverflow(ctx context.Context) bool {
-	if time.Now().Before(t.nextOverflowCheck) {
+func (e *Election) reachesOverflow(ctx context.Context) bool {
+	if time.Now().Before(e.nextOverflowCheck) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
-	failedBefore := t.overflowFailed
-	t.overflowFailed = !t.config.Lane.CheckOverflow(ctx)
-	t.nextOverflowCheck = time.Now().Add(patience)
-	return !t.overflowFailed && !failedBefore
+	failedBefore := e.overflowFailed
+	e.overflowFailed = !e.config.Lane.CheckOverflow(ctx)
+	e.nextOverflowCheck = time.Now().Add(patience)
+	return !e.overflowFailed && !failedBefore
 }
 
-func (t *Turn) setUnable(unable bool) { t.change(func(offer *home.Turn) { offer.Unable = unable }) }
+func (e *Election) setUnable(unable bool) { e.change(func(offer *home.Bid) { offer.Unable = unable }) }
 
 // change changes the offer, and has the relay report it if it differs.
-func (t *Turn) change(edit func(*home.Turn)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.offer == nil {
+func (e *Election) change(edit func(*home.Bid)) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.offer == nil {
 		return
 	}
-	offer := *t.offer
+	offer := *e.offer
 	edit(&offer)
-	if offer != *t.offer {
-		t.offer = &offer
-		t.config.Peers.Hurry()
+	if offer != *e.offer {
+		e.offer = &offer
+		e.config.Peers.Hurry()
 	}
 }
 
-func (t *Turn) send(why string) {
-	if t.become(false) {
-		t.config.Log.Info("this relay sends the lane", "since", why)
-		t.failingSince = time.Time{}
-		t.dueSince = time.Time{}
-		t.setUnable(false)
+func (e *Election) send(why string) {
+	if e.become(false) {
+		e.config.Log.Info("this relay sends the lane", "since", why)
+		e.failingSince = time.Time{}
+		e.dueSince = time.Time{}
+		e.setUnable(false)
 	}
 }
 
-func (t *Turn) standBy(sender rival) {
-	if t.become(true) {
-		t.config.Log.Info("another relay sends the lane; standing by", "relay", sender.owner)
+func (e *Election) standBy(sender rival) {
+	if e.become(true) {
+		e.config.Log.Info("another relay sends the lane; standing by", "relay", sender.owner)
 	}
 }
 
 // become sets the relay's part, and reports whether that is a change.
-func (t *Turn) become(standby bool) bool {
-	t.mu.Lock()
-	changes := t.standsBy != standby && t.offer != nil
+func (e *Election) become(standby bool) bool {
+	e.mu.Lock()
+	changes := e.standsBy != standby && e.offer != nil
 	if changes {
-		t.standsBy = standby
+		e.standsBy = standby
 	}
-	t.mu.Unlock()
+	e.mu.Unlock()
 	if changes {
-		t.config.Lane.TurnChanged()
+		e.config.Lane.StandbyChanged()
 	}
 	return changes
 }

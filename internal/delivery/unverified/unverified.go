@@ -1,4 +1,4 @@
-// Package unvouched knows the items that took Stripe's stream just before a single call was refused for their meter or
+// Package unverified knows the items that took Stripe's stream just before a single call was refused for their meter or
 // their customer. The stream has accepted them, as it does anything, and may have dropped them since.
 //
 //	a refusal ──Record──> weir.suspects ──> the reconciler compares their hours first
@@ -9,7 +9,7 @@
 // Its identity is NULL, since an item that a row names there is rejected without further evidence.
 //
 // If a relay dies before it has recorded them, Stripe's error reports and the usual comparisons still show the loss.
-package unvouched
+package unverified
 
 import (
 	"context"

@@ -3,7 +3,7 @@
 --
 -- A job may repeat a month's rows, so this reads the one item by its place, and doesn't unnest its pack as weir.packed does.
 -- If the item's digest is that of the given payload, the pack's payloads, which can be large, aren't decompressed.
-CREATE OR REPLACE FUNCTION weir.packed_twin(identity bytea, given jsonb)
+CREATE OR REPLACE FUNCTION weir.packed_duplicate(identity bytea, given jsonb)
  RETURNS TABLE(id bigint, payload jsonb)
  LANGUAGE plpgsql
  STABLE ROWS 1
@@ -21,11 +21,11 @@ BEGIN
                          || jsonb_build_object('value', amounts -> place, 'timestamp', stamps -> place) END
           INTO payload
           FROM (SELECT digests, shared_payload, own_payloads, amounts, stamps,
-                       array_position(id_steps, (packed_twin.id - k.id)::integer) - 1 AS place
+                       array_position(id_steps, (packed_duplicate.id - k.id)::integer) - 1 AS place
                   FROM weir.packs k
-                 WHERE leader = (SELECT packed_twin.id - steps[packed_twin.id % 256 + 1]
+                 WHERE leader = (SELECT packed_duplicate.id - steps[packed_duplicate.id % 256 + 1]
                                    FROM weir.packed_ids
-                                  WHERE block = packed_twin.id / 256)
+                                  WHERE block = packed_duplicate.id / 256)
                 OFFSET 0) pack
          WHERE place IS NOT NULL;
         RETURN NEXT;

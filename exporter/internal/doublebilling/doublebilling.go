@@ -1,6 +1,6 @@
-// Package doubled keeps back the usage that two subscriptions, prices or contracts would each bill, in the same way for
+// Package doublebilling keeps back the usage that two subscriptions, prices or contracts would each bill, in the same way for
 // all providers. Package periods finds out whose usage that is.
-package doubled
+package doublebilling
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-// Package turn decides which of a database's relays does a periodic task.
+// Package joblease decides which of a database's relays does a periodic task.
 //
 // A turn is a column that says when the task is due, by the database's clock. The relay that moves that time forward
 // has the turn, and the new time is its fence. If the relay dies, the task is due again then. Relays of earlier
@@ -6,7 +6,7 @@
 //
 // A turn only saves work. A task must be right even if two relays do it at once, so no turn waits for its commit to be
 // flushed.
-package turn
+package joblease
 
 import (
 	"cmp"
@@ -67,8 +67,8 @@ type Task struct {
 	First time.Duration
 }
 
-// Turn is the result of Take.
-type Turn struct {
+// Lease is the result of Take.
+type Lease struct {
 	Mine bool
 	Now  time.Time     // by the database's clock
 	Wait time.Duration // until the lease ends, or the task is due
@@ -109,9 +109,9 @@ const answerWait = time.Second
 //
 // The server may run a statement that its client has given up on, and nobody would then do the task for a whole lease.
 // So if ctx ends meanwhile, Take waits for the answer, and gives the turn back.
-func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
+func (t Task) Take(ctx context.Context, progress any) (Lease, error) {
 	if err := ctx.Err(); err != nil {
-		return Turn{}, err
+		return Lease{}, err
 	}
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -128,13 +128,13 @@ func (t Task) Take(ctx context.Context, progress any) (Turn, error) {
 	if turn.Mine {
 		_ = turn.End(ctx, 0, "") // if this fails, the lease expires
 	}
-	return Turn{}, fmt.Errorf("take the turn: %w", ctx.Err())
+	return Lease{}, fmt.Errorf("take the turn: %w", ctx.Err())
 }
 
-func (t Task) take(ctx context.Context, progress any) (Turn, error) {
+func (t Task) take(ctx context.Context, progress any) (Lease, error) {
 	c := t.Column
 	sql := fmt.Sprintf(takeSQL, c.name, c.key, c.due, cmp.Or(c.longer, "NULL"), cmp.Or(c.progress, "NULL"))
-	turn := Turn{task: t}
+	turn := Lease{task: t}
 	var saved []byte
 	take := func() error {
 		return fetch.Rows(ctx, t.DB, "take the turn", sql, t.Key, t.Lease, max(t.Lease, t.Longest)).
@@ -154,13 +154,13 @@ func (t Task) take(ctx context.Context, progress any) (Turn, error) {
 }
 
 // Save is End for a turn that goes on.
-func (t Turn) Save(ctx context.Context, also string, args ...any) error {
+func (t Lease) Save(ctx context.Context, also string, args ...any) error {
 	return t.End(ctx, t.fence.Sub(t.Now), also, args...)
 }
 
 // End makes the task due after a rest, counted from the start of the turn, even if ctx has ended. It does nothing if
 // another relay has taken over. also continues the list of assignments, and its arguments begin at $4.
-func (t Turn) End(ctx context.Context, rest time.Duration, also string, args ...any) error {
+func (t Lease) End(ctx context.Context, rest time.Duration, also string, args ...any) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	c := t.task.Column

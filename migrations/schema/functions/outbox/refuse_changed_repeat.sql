@@ -1,6 +1,6 @@
 -- Raises WE001, for a new row that has the identity of an existing item but a different payload. payload.RepeatAdvice
 -- in Go has the same hints.
-CREATE OR REPLACE FUNCTION weir.refuse_twin(item bigint, subject_ref text, stored jsonb, given jsonb)
+CREATE OR REPLACE FUNCTION weir.refuse_changed_repeat(item bigint, subject_ref text, stored jsonb, given jsonb)
  RETURNS void
  LANGUAGE plpgsql
  SET search_path TO 'pg_catalog', 'pg_temp'

@@ -1,5 +1,5 @@
 -- Returns a JSON value as text for an error message: at most 40 characters, with spaces in place of invisible ones.
-CREATE OR REPLACE FUNCTION weir.clip(value jsonb)
+CREATE OR REPLACE FUNCTION weir.excerpt(value jsonb)
  RETURNS text
  LANGUAGE sql
  IMMUTABLE PARALLEL SAFE
