@@ -11,7 +11,7 @@ import (
 // An old doubt is dangerous to send again, and the advice says so.
 func TestAdvice(t *testing.T) {
 	now := time.Date(2025, 1, 2, 3, 4, 5, 0, time.UTC)
-	for hours, want := range map[int]string{1: "within 23h0m", 30: "WARNING: the first attempt was 1d6h ago"} {
+	for hours, want := range map[int]string{1: "within 23h", 30: "WARNING: the first attempt was 1d6h ago"} {
 		first := now.Add(-time.Duration(hours) * time.Hour)
 		r := &machine.Record{ID: 1, Exporter: "stripe", State: machine.Uncertain, FirstAttemptAt: &first, Now: now}
 		if got := strings.Join(Advice(r, Billed), "\n"); !strings.Contains(got, want) {

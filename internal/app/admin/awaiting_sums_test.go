@@ -16,10 +16,10 @@ func TestWaitingForSumsCallsNobodyAndHidesNothing(t *testing.T) {
 	}{
 		"only those wait":    {func(*situation) {}, ""},
 		"others are on time": {func(s *situation) { s.lane.Next.Since = s.ago(time.Second); s.usageWaits(time.Second) }, ""},
-		"another is late":    {func(s *situation) { s.lane.Next.Since = s.ago(7 * time.Minute) }, "oldest item has waited for 7m0s"},
-		"raw usage is late":  {func(s *situation) { s.usageWaits(6 * time.Minute) }, "raw usage has waited for 6m0s"},
-		"no sums":            {func(s *situation) { s.sends.OldItems = "can't read" }, "oldest item has waited for 16m0s"},
-		"overdue":            {func(s *situation) { s.lane.Since = s.ago(3 * time.Hour) }, "oldest item has waited for 3h0m"},
+		"another is late":    {func(s *situation) { s.lane.Next.Since = s.ago(7 * time.Minute) }, "oldest item has waited for 7m"},
+		"raw usage is late":  {func(s *situation) { s.usageWaits(6 * time.Minute) }, "raw usage has waited for 6m"},
+		"no sums":            {func(s *situation) { s.sends.OldItems = "can't read" }, "oldest item has waited for 16m"},
+		"overdue":            {func(s *situation) { s.lane.Since = s.ago(3 * time.Hour) }, "oldest item has waited for 3h"},
 		"paused":             {func(s *situation) { s.pause(16 * time.Minute) }, "ann"},
 		"an invoice is near": {func(s *situation) {
 			s.safety.Problems[0].Set(problem.Page)

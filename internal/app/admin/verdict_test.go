@@ -112,14 +112,14 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			"Nothing needs you yet: act only if this lasts another 3m50s.": func(s *situation) {
 			s.outage(schedule.Unreachable, 70*time.Second)
 		},
-		"Usage hasn't flowed for 8m0s: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
+		"Usage hasn't flowed for 8m: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
 			s.outage(schedule.Unreachable, 8*time.Minute)
 		},
-		"Usage hasn't flowed for 8m0s: Stripe answers with HTTP 500, and weir keeps trying." + now: func(s *situation) {
+		"Usage hasn't flowed for 8m: Stripe answers with HTTP 500, and weir keeps trying." + now: func(s *situation) {
 			s.outage(schedule.Unreachable, 8*time.Minute)
 			s.sends.Pause.Causes = []relay.FailedCall{{Cause: "http_500: HTTP 500 req_1: An unknown error occurred"}}
 		},
-		"Usage hasn't flowed for 9m0s: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
+		"Usage hasn't flowed for 9m: Stripe doesn't answer, and weir keeps trying." + now: func(s *situation) {
 			s.outage(schedule.Unreachable, 9*time.Minute)
 			s.sends.Pause.Causes = []relay.FailedCall{{Cause: "http_500: HTTP 500 req_1: An unknown error occurred"}}
 			s.sends.Pause.Latest = []relay.FailedCall{{Cause: "timeout: context deadline exceeded"}}
@@ -137,14 +137,14 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		"Usage hasn't flowed for 12s: Stripe answers no call, and weir keeps trying. Nothing needs you.": func(s *situation) {
 			s.hang(12 * time.Second)
 		},
-		"Usage hasn't flowed for 2m0s: Stripe answers no call, and weir keeps trying. " +
-			"Nothing needs you yet: act only if this lasts another 3m0s.": func(s *situation) { s.hang(2 * time.Minute) },
+		"Usage hasn't flowed for 2m: Stripe answers no call, and weir keeps trying. " +
+			"Nothing needs you yet: act only if this lasts another 3m.": func(s *situation) { s.hang(2 * time.Minute) },
 		"Usage flows, but up to 40s late. Nothing needs you.": func(s *situation) { // by a relay whose clock is behind
 			s.lane.Since = s.ago(40 * time.Second)
 			s.sends.LastSuccess = s.ago(30 * time.Second)
 			s.sends.Sent = 5
 		},
-		"Some usage hasn't flowed for 2m0s: sends fail for 1 key. Nothing needs you.": func(s *situation) {
+		"Some usage hasn't flowed for 2m: sends fail for 1 key. Nothing needs you.": func(s *situation) {
 			s.lane.Since = s.ago(2 * time.Minute)
 			s.sends.Isolated = 1
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since}}
@@ -155,23 +155,23 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.sends.Isolated = 2
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since, Code: "api_error"}}
 		},
-		"Usage flows, but up to 6m0s late: sends fail for 1 key." + now: func(s *situation) {
+		"Usage flows, but up to 6m late: sends fail for 1 key." + now: func(s *situation) {
 			s.lane.Since = s.ago(6 * time.Minute)
 			s.sends.Isolated = 1
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since}}
 			s.sends.LastSuccess = s.ago(time.Second)
 		},
-		"Usage hasn't flowed for 3m0s: no relay runs." + now: func(s *situation) {
+		"Usage hasn't flowed for 3m: no relay runs." + now: func(s *situation) {
 			s.dies()
 			s.usageWaits(3 * time.Minute)
 		},
 		"Usage doesn't flow: no relay runs. Nothing else needs you.": (*situation).stops,
-		"Usage hasn't flowed for 6m0s: no relay runs. Nothing needs you yet: act only if this lasts another 4m0s.": func(s *situation) {
+		"Usage hasn't flowed for 6m: no relay runs. Nothing needs you yet: act only if this lasts another 4m.": func(s *situation) {
 			s.stops()
 			s.lane.Since = s.ago(6 * time.Minute)
 		},
 		"Usage doesn't flow: the relay may have died." + now: func(s *situation) { s.gone = true },
-		"Usage hasn't flowed for 2m0s: counting fails." + now: func(s *situation) {
+		"Usage hasn't flowed for 2m: counting fails." + now: func(s *situation) {
 			s.report.Usage = &count.Status{Error: "permission denied", CountedAt: *s.ago(2 * time.Minute)}
 		},
 		"Usage flows, but up to 40s late: the old snapshot of process 7 slows counting. Nothing needs you.": func(s *situation) {
@@ -179,13 +179,13 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.usageWaits(40 * time.Second)
 			s.sends.LastSuccess = s.ago(3 * time.Second)
 		},
-		"Usage hasn't flowed for 6m0s: it waits to become items." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
-		"Usage hasn't flowed for 2d0h: old items wait, since the key may not read the provider's sums." +
+		"Usage hasn't flowed for 6m: it waits to become items." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
+		"Usage hasn't flowed for 2d: old items wait, since the key may not read the provider's sums." +
 			" Two things need you, 1 of them now.": func(s *situation) {
 			s.lane.Since = s.ago(48 * time.Hour)
 			s.sends.OldItems = "has old items that wait: " + reconcile.ErrDenied.Error() + ": HTTP 403"
 		},
-		"Usage hasn't flowed for 2d0h: old items wait, since the provider's sums can't be read." +
+		"Usage hasn't flowed for 2d: old items wait, since the provider's sums can't be read." +
 			" Two things need you, 1 of them now.": func(s *situation) {
 			s.lane.Since = s.ago(48 * time.Hour)
 			s.sends.OldItems = "has old items that wait: HTTP 503"
@@ -193,14 +193,14 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 		"Usage flows. One thing needs you, but it can wait for working hours.": func(s *situation) {
 			s.queued(machine.Quarantined)
 		},
-		"Usage flows. One thing needs you within 40m0s.": func(s *situation) {
+		"Usage flows. One thing needs you within 40m.": func(s *situation) {
 			s.queued(machine.Quarantined)
 			s.safety.Deadlines[0].Closes = *s.ago(-40 * time.Minute)
 		},
-		"Usage hasn't flowed for 1m0s: ann has paused the lane. " +
-			"Nothing needs you yet: act only if this lasts another 4m0s.": func(s *situation) { s.pause(time.Minute) },
-		"Usage hasn't flowed for 11m0s: ann has paused the lane." + now: func(s *situation) { s.pause(11 * time.Minute) },
-		"Events haven't flowed for 2h0m: ann has paused the lane. Nothing else needs you.": func(s *situation) {
+		"Usage hasn't flowed for 1m: ann has paused the lane. " +
+			"Nothing needs you yet: act only if this lasts another 4m.": func(s *situation) { s.pause(time.Minute) },
+		"Usage hasn't flowed for 11m: ann has paused the lane." + now: func(s *situation) { s.pause(11 * time.Minute) },
+		"Events haven't flowed for 2h: ann has paused the lane. Nothing else needs you.": func(s *situation) {
 			s.onlyMessages()
 			s.pause(2 * time.Hour)
 		},
@@ -220,7 +220,7 @@ func TestFirstLineNamesTheWorstLane(t *testing.T) {
 			empty.Lane = "chat"
 			s.flow.add(empty)
 		})
-		const want = "Usage in lane eu hasn't flowed for 1m0s: ann has paused the lane. 1 more lane has stopped."
+		const want = "Usage in lane eu hasn't flowed for 1m: ann has paused the lane. 1 more lane has stopped."
 		if !strings.HasPrefix(o.Title, want) {
 			t.Errorf("beside an empty %s lane: %s", otherType, o.Title)
 		}

@@ -78,7 +78,7 @@ func TestTopsWords(t *testing.T) {
 	for want, got := range map[string]string{
 		"Act now.":               status.DeadlineOf(problem.Case{By: new(now.AddDate(0, 0, 29))}.As(problem.Page), now),
 		"connect: EOF":           kit.ErrorLine(fmt.Errorf("connect:\n\t%w", io.EOF)),
-		"closed 1h0m ago":        status.DeadlineOf(problem.Case{By: new(now.Add(-time.Hour))}, now),
+		"closed 1h ago":          status.DeadlineOf(problem.Case{By: new(now.Add(-time.Hour))}, now),
 		"earlier billing period": status.DeadlineOf(problem.Case{Code: "reason.items", By: new(now.Add(time.Hour))}, now),
 	} {
 		if !strings.Contains(got, want) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Text writes for people. Values come from producers and providers, so it replaces their control characters.
@@ -41,12 +42,9 @@ func (w Text) Say(format string, args ...any) {
 	fmt.Fprintln(w, sentence)
 }
 
-// Time writes a time as Say and tables do.
-func Time(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
 func cell(value any) string {
 	if t, ok := value.(time.Time); ok {
-		return Time(t)
+		return units.Time(t)
 	}
 	return sanitize.Line(fmt.Sprint(value))
 }

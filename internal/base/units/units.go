@@ -1,4 +1,4 @@
-// Package units writes durations, sizes and counts as people do.
+// Package units writes times, durations, sizes and counts as people do.
 package units
 
 import (
@@ -12,19 +12,32 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 )
 
-// Age writes d with the two largest units that matter: 3d4h, 5m10s, 12s, 0s.
+// Time writes a time for a message, a table or a command's argument: 2026-03-01T14:03:07Z. The console finds this form
+// in a sentence, and shows it in the reader's time zone.
+func Time(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+
+// Age writes a measured duration with its two largest units at most: 3d4h, 5m10s, 2h, 0s. For a setting, which must not
+// be rounded, use Duration.
 func Age(d time.Duration) string {
+	const day = 24 * time.Hour
 	switch d = d.Truncate(time.Second); {
 	case d < 0:
 		return "-" + Age(-d)
 	case d < time.Minute:
 		return d.String()
 	case d < time.Hour:
-		return fmt.Sprintf("%dm%ds", d/time.Minute, d%time.Minute/time.Second)
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+		return twoUnits(d/time.Minute, "m", d%time.Minute/time.Second, "s")
+	case d < day:
+		return twoUnits(d/time.Hour, "h", d%time.Hour/time.Minute, "m")
 	}
-	return fmt.Sprintf("%dd%dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
+	return twoUnits(d/day, "d", d%day/time.Hour, "h")
+}
+
+func twoUnits(large time.Duration, largeUnit string, small time.Duration, smallUnit string) string {
+	if small == 0 {
+		return fmt.Sprintf("%d%s", large, largeUnit)
+	}
+	return fmt.Sprintf("%d%s%d%s", large, largeUnit, small, smallUnit)
 }
 
 // Bytes writes n in the largest unit below it.

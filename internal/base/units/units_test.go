@@ -8,7 +8,7 @@ import (
 
 func TestAge(t *testing.T) {
 	for d, want := range map[time.Duration]string{
-		0: "0s", 1500 * time.Millisecond: "1s", 310 * time.Second: "5m10s", 26 * time.Hour: "1d2h", 3 * time.Hour: "3h0m", -time.Minute: "-1m0s",
+		0: "0s", 1500 * time.Millisecond: "1s", 310 * time.Second: "5m10s", 26 * time.Hour: "1d2h", 3 * time.Hour: "3h", -time.Minute: "-1m",
 	} {
 		if got := Age(d); got != want {
 			t.Errorf("%v: got %s, want %s", d, got, want)

@@ -59,9 +59,9 @@ func printItem(w kit.Text, it *admin.Item) {
 			return ""
 		}
 		if left := t.Sub(it.Now); left > 0 {
-			return kit.Time(*t) + " (in " + units.Age(left) + ")"
+			return units.Time(*t) + " (in " + units.Age(left) + ")"
 		}
-		return kit.Time(*t) + " (" + units.Age(it.Now.Sub(*t)) + " ago)"
+		return units.Time(*t) + " (" + units.Age(it.Now.Sub(*t)) + " ago)"
 	}
 	add("id", fmt.Sprint(it.ID))
 	add("state", string(it.State))

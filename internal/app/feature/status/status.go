@@ -224,7 +224,7 @@ func PrintSlot(w kit.Text, s *admin.Slot) {
 	default:
 		fmt.Fprintf(w, "slot %s: NOBODY READS IT", s.Name)
 		if s.InactiveSince != nil {
-			fmt.Fprintf(w, " since %s", kit.Time(*s.InactiveSince))
+			fmt.Fprintf(w, " since %s", units.Time(*s.InactiveSince))
 		}
 	}
 	w.Say("; the server keeps %s of WAL for it (%s)", units.Bytes(s.RetainedBytes), s.WALStatus)

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/config"
-	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/sorted"
@@ -133,7 +132,7 @@ func cutOver(ctx context.Context, db *admin.Database, r request, act *action.Act
 				return nil, err
 			}
 			if e.SentUntil != nil && fresh[s.Meter] {
-				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, kit.Time(*e.SentUntil))
+				return nil, fmt.Errorf("weir has already sent usage of %s up to %s, which would be billed twice: choose a later --at", s.Meter, units.Time(*e.SentUntil))
 			}
 			if e.Changed {
 				changes = append(changes, Change{Database: db.All[i].Label, Meter: s.Meter, Effect: e, Divided: divided})
@@ -201,7 +200,7 @@ func risksOf(changes []Change) []string {
 			all = append(all, fmt.Sprintf("the cutover of %s is in the past: whatever another job has reported for the time since then is billed twice", of))
 		}
 		if c.SentUntil != nil {
-			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, kit.Time(*c.SentUntil)))
+			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, units.Time(*c.SentUntil)))
 		}
 		if len(c.Divided) > 0 {
 			first := c.Divided[0]
@@ -343,7 +342,7 @@ func (r request) words(meters []string) string {
 	if len(r.Tenants) > 0 {
 		text += ", tenants " + strings.Join(r.Tenants, ", ")
 	}
-	text += ", from " + kit.Time(r.At)
+	text += ", from " + units.Time(r.At)
 	switch {
 	case r.Back:
 		text += ", back to another reporter"

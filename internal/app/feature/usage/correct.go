@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/event"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
@@ -62,7 +63,7 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 				}
 				return refund(ctx, a, q)
 			}
-			words := fmt.Sprintf("tenant %s, meter %s, at %s, to %s", m.TenantKey, m.Meter, kit.Time(m.At), m.To)
+			words := fmt.Sprintf("tenant %s, meter %s, at %s, to %s", m.TenantKey, m.Meter, units.Time(m.At), m.To)
 			if len(m.Dimensions) > 0 {
 				words += ", dimensions " + strings.TrimPrefix(fmt.Sprint(m.Dimensions), "map")
 			}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count/report"
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
@@ -47,13 +48,13 @@ retention has removed them. This reads all raw usage, so it may take a while.`,
 func printExplanation(w kit.Text, e report.Explanation) {
 	until := "now"
 	if e.To != nil {
-		until = kit.Time(*e.To)
+		until = units.Time(*e.To)
 	}
 	t := w.Table()
 	t.Row("item", fmt.Sprintf("%d, of %s", e.Item, e.Value))
 	t.Row("tenant", e.TenantKey)
 	t.Row("meter", strings.TrimSpace(e.Meter+" "+strings.Trim(e.Dimensions, "{}")))
-	t.Row("window", kit.Time(e.From)+" to "+until)
+	t.Row("window", units.Time(e.From)+" to "+until)
 	t.Row("total", fmt.Sprintf("%s (%s of %d rows)", e.Total, e.Aggregate, e.Counted))
 	t.Print()
 	if e.Kept < e.Counted {

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/event"
 	"github.com/weir-relay/weir/internal/app/kit"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
@@ -40,7 +41,7 @@ func refund(ctx context.Context, a *kit.App, q event.Query) error {
 	}
 
 	selection := action.Selection("event", e.ID, "source", e.Source, "tenant", e.Tenant)
-	a.Action.Show(e.Args(), e.Tenant, e.Customer, e.Meter, kit.Time(e.At), e.Left().String(), e.Standing, e.Invoice)
+	a.Action.Show(e.Args(), e.Tenant, e.Customer, e.Meter, units.Time(e.At), e.Left().String(), e.Standing, e.Invoice)
 	a.Action.Note(action.Effect{Count: 1, Outcome: "refunded", Usage: e.Amount(e.Left())})
 	err = a.Action.Commit(ctx, a.DB, selection, func(tx pgx.Tx) error { return e.Refund(ctx, tx) })
 	if errors.Is(err, event.ErrRefunded) || errors.Is(err, action.ErrChanged) {
@@ -91,7 +92,7 @@ func chooseEvent(ctx context.Context, a *kit.App, q event.Query) (_ *event.Event
 // choices lists events, each with the command that selects it.
 func choices(events []*event.Event) (text string) {
 	for _, e := range events {
-		text += "\n  " + event.Plain(fmt.Sprintf("%s of tenant %s at %s:", e.Amount(e.Quantity), e.Tenant, kit.Time(e.At))) + "\n    " + e.Command()
+		text += "\n  " + event.Plain(fmt.Sprintf("%s of tenant %s at %s:", e.Amount(e.Quantity), e.Tenant, units.Time(e.At))) + "\n    " + e.Command()
 	}
 	return text
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/delivery/action"
@@ -51,7 +52,7 @@ the last 90 days, and weir usage rebill undoes it.`,
 		for _, r := range rows {
 			rebilled := "no"
 			if r.RebilledAt != nil {
-				rebilled = kit.Time(*r.RebilledAt)
+				rebilled = units.Time(*r.RebilledAt)
 			}
 			t.Row(r.Key, r.At, r.Tenant, r.Meter, r.Amount, r.TakenAt, rebilled)
 		}

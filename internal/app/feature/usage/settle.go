@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/billing/follow"
 	"github.com/weir-relay/weir/internal/billing/payers"
@@ -132,7 +133,7 @@ func printLargeEvents(w kit.Text, events []follow.LargeEvent) {
 	w.Say("The largest events:")
 	t := w.Table("ID", "TENANT", "METER", "VALUE", "TIME", "KEY")
 	for _, e := range events {
-		t.Row(e.ID, e.Tenant, e.Meter, e.Value, kit.Time(e.At), cmp.Or(e.Key, "–"))
+		t.Row(e.ID, e.Tenant, e.Meter, e.Value, units.Time(e.At), cmp.Or(e.Key, "–"))
 	}
 	t.Print()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/delivery/action"
@@ -33,7 +34,7 @@ The preview shows the usage and prints a token. --yes --token --reason writes it
 		Run: func(ctx context.Context, a *kit.App) error {
 			words := action.Selection("tenant", filter.TenantKey, "meter", filter.Meter, "held as", filter.Held)
 			if !filter.Before.IsZero() {
-				words += ", before " + kit.Time(filter.Before)
+				words += ", before " + units.Time(filter.Before)
 			}
 			fix, err := action.TryList(ctx, &a.Action, a.DB, words, func(tx pgx.Tx) ([]count.WrittenOff, error) {
 				writtenOff, err := count.WriteOff(ctx, tx, filter)
