@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -32,7 +33,7 @@ func (r *Recorder) nameGrants(ctx context.Context) {
 
 // grantAdvice returns "" unless a missing grant explains the failure.
 func (r *Recorder) grantAdvice(ctx context.Context, failure string) string {
-	if !strings.Contains(failure, "SQLSTATE 42501") { // insufficient_privilege
+	if pgerr.StateIn(failure) != "42501" { // insufficient_privilege
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/sorted"
 	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/problem"
@@ -74,17 +75,17 @@ func (in Inspector) checkCombinations(ctx context.Context, cases *problem.Found)
 
 // combinationsFix returns the advice for an item's stored error, of which only the text is left.
 func combinationsFix(failure string) string {
-	_, state, _ := strings.Cut(failure, "(SQLSTATE ")
+	state := pgerr.StateIn(failure)
 	switch {
-	case strings.HasPrefix(state, "42501"):
+	case state == "42501":
 		return "have the owner run weir migrate roles, so that relays may write weir.combinations"
-	case strings.HasPrefix(state, "55P03"):
+	case state == "55P03":
 		return "have an administrator end the transaction that locks weir.combinations, which undoes its work"
 	case strings.HasPrefix(state, "23"):
 		return "have the owner correct or drop this constraint of weir.combinations"
 	case strings.HasPrefix(state, "P0"):
 		return "have the owner correct or drop the trigger on weir.combinations that raises this error"
-	case strings.HasPrefix(state, "57014"), strings.Contains(failure, context.DeadlineExceeded.Error()):
+	case state == "57014", strings.Contains(failure, context.DeadlineExceeded.Error()):
 		return "the write to weir.combinations took too long: pg_stat_activity shows what it waits for"
 	}
 	return "look up this error in Postgres's log, which has the statement that fails; the relay tries again by itself"
