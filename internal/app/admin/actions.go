@@ -134,7 +134,8 @@ func attempted(r *machine.Record, fate Fate) string {
 	if d == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s, so the item may be %s already. If you release it after policy.horizon, it becomes uncertain.", d.why, fate)
+	return fmt.Sprintf("%s, so the item may be %s already. If you release it after the lane's deduplication window (horizon) "+
+		"has ended, it becomes uncertain.", d.why, fate)
 }
 
 // consider returns what would happen to an item.
@@ -148,7 +149,7 @@ func (act *Action) consider(r *machine.Record, fate Fate) Result {
 	case r.State == machine.Leased && slices.Contains(act.From, machine.Pending):
 		d.Problem = "a relay is sending it: try again in a moment"
 	case act == Resend && r.State == machine.Quarantined:
-		d.Problem = "it is quarantined, and no change is given: add one, such as --payload, or use weir requeue"
+		d.Problem = "it is quarantined. To send it unchanged, use weir requeue. To correct it, add a change such as --payload"
 	case act.Name == Resend.Name && r.State == machine.Uncertain && fate == Delivered:
 		d.Problem = fmt.Sprintf("it is uncertain, so it may have arrived: weir recover %d --as pending sends it again", r.ID)
 	case act.Name == Resend.Name && r.State == machine.Uncertain:
@@ -156,7 +157,8 @@ func (act *Action) consider(r *machine.Record, fate Fate) Result {
 	case !slices.Contains(act.From, r.State):
 		d.Problem = fmt.Sprintf("it is %s: %s only takes items that are %s", r.State, act.Name, act.Takes())
 	case act == Release && deref(r.QuarantineReason) != machine.Held:
-		d.Problem = "weir hold didn't quarantine it: follow the advice of weir show, then run weir requeue"
+		d.Problem = "it isn't on hold, but quarantined for another reason: fix the cause that weir show names, then run " +
+			"weir requeue"
 	}
 	if d.Problem != "" {
 		return d

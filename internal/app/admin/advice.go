@@ -19,45 +19,51 @@ import (
 // something first show a preview.
 func Advice(r *machine.Record, fate Fate) []string {
 	if r.AbandonedAt != nil {
-		return []string{"Nothing: it is abandoned and will never be sent.", afterAbandon(r, fate)}
+		return []string{"Nothing to do: the item is abandoned and will never be sent.", afterAbandon(r, fate)}
 	}
 	switch r.State {
 	case machine.Pending:
 		hold := command("hold it back", "hold %d", r.ID)
 		if onpurpose.Doubled(r) {
-			return []string{"Relays send it once only one subscription or price would bill it. To see what that needs:",
+			return []string{"The item waits, because more than one subscription or price would bill it. " +
+				"Relays send it once only one is left. To see what to fix:",
 				command("", "status"), hold}
 		}
 		if r.NextAttemptAt.After(r.Now) {
-			return []string{"Nothing: the relay sends it in " + units.Age(r.NextAttemptAt.Sub(r.Now)) + ".", hold}
+			return []string{"Nothing to do: the relay sends it in " + units.Age(r.NextAttemptAt.Sub(r.Now)) + ".", hold}
 		}
 		return []string{
-			"Nothing: the relay will send it. If that takes long, check that the relay is running and that the lane can send:",
+			"Nothing to do: the relay will send it. If that takes long, check that the relay is running and that the " +
+				"lane can send:",
 			command("", "status"), hold,
 		}
 	case machine.Leased:
-		return []string{"Nothing: a relay is sending it. If that relay has died, another one sends the item when the lease ends."}
+		return []string{"Nothing to do: a relay is sending it. If that relay has died, another one sends the item when the " +
+			"lease ends."}
 	case machine.Accepted:
 		if r.InDoubt && fate == Delivered && !IsUsage(r) {
 			return []string{"It is delivered, but in doubt: " + beforeFailover,
-				"That matters only if the failover lost commits. Unless its lane bills, you need not confirm it.",
-				command("once you have compared and corrected it yourself", "recover %d --as confirmed", r.ID)}
+				"That matters only if the failover lost commits. You need to confirm the item only if its lane is used " +
+					"for billing.",
+				command("once you have checked it at the destination, and corrected it there", "recover %d --as confirmed", r.ID)}
 		}
 		if r.InDoubt {
-			return []string{"It is in doubt: " + beforeFailover, command("compares it, if the lane has sums", "reconcile"),
-				command("once you have compared and corrected it yourself", "recover %d --as confirmed", r.ID)}
+			return []string{"It is in doubt: " + beforeFailover,
+				command("compares it with the provider's sums, if the lane has a billing provider", "reconcile"),
+				command("once you have checked it at the destination, and corrected it there", "recover %d --as confirmed", r.ID)}
 		}
 		if fate == Delivered && !IsUsage(r) {
-			return []string{"Nothing: it is delivered.", command("sends it again", "replay %d", r.ID)}
+			return []string{"Nothing to do: it is delivered.", command("sends it again", "replay %d", r.ID)}
 		}
-		return []string{"Nothing: the provider has accepted it."}
+		return []string{"Nothing to do: the provider has accepted it."}
 	case machine.Confirmed:
-		return []string{"Nothing: the provider's records confirm it."}
+		return []string{"Nothing to do: the provider's records confirm it."}
 	case machine.Uncertain:
 		reason := ReasonFor(r.State, r.Code()).ForFate(fate)
 		why := reason.Words + ". " + reason.Mend + "."
 		if r.InDoubt {
-			why += " Also, " + beforeFailover + " If you recover it as accepted, it stays in doubt until that is compared."
+			why += " Also, " + beforeFailover + " If you recover it as accepted, it stays in doubt until its content is " +
+				"compared with the destination's."
 		}
 		if fate == Delivered {
 			return append([]string{
@@ -77,11 +83,12 @@ func Advice(r *machine.Record, fate Fate) []string {
 		}, resendRisk(r, fate)...)
 	case machine.Rejected:
 		if ReasonFor(r.State, r.Code()).Act == Abandon.Name {
-			return warned(r, fate, explain(r)+" Then close this one:", command("", "abandon %d", r.ID))
+			return warned(r, fate, explain(r)+" To abandon this item:", command("", "abandon %d", r.ID))
 		}
 		if r.Code() == reconcile.UnknownCustomer {
 			all := Misaddressed{inspect.Misaddressed{Lane: r.Exporter, Customer: UsageOf(r).Customer, Tenants: []string{r.TenantKey}, Partial: true}}
-			return warned(r, fate, explain(r), all.Command()+"   # all such items of the tenant; write the right id for …",
+			return warned(r, fate, explain(r), all.Command()+
+				"   # for all of the tenant's items with this error; replace … with the right id",
 				command("or never send it", "abandon %d", r.ID))
 		}
 		return warned(r, fate, fitWords(explain(r), fate), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))
@@ -98,7 +105,8 @@ func Advice(r *machine.Record, fate Fate) []string {
 	return nil
 }
 
-const beforeFailover = "the destination may have its identifier from before a failover, with other content."
+const beforeFailover = "the destination may have ignored the item as a duplicate, if it got the same identifier with other " +
+	"content before a failover."
 
 // afterAbandon returns whether the usage of an abandoned item can be enqueued again.
 func afterAbandon(r *machine.Record, fate Fate) string {
@@ -109,16 +117,18 @@ func afterAbandon(r *machine.Record, fate Fate) string {
 	case r.Replaced:
 		return "Another item has replaced it: don't enqueue it again."
 	case fate == Billed && deref(r.AbandonedBy) == "weir":
-		return "Relays have abandoned it, and may carry its usage to a later invoice: don't enqueue it again, or bill it by hand. " +
-			"weir invoices late lists what is left for you."
+		return "Relays have abandoned it, and may carry its usage to a later invoice: don't enqueue it again, and don't bill " +
+			"it by hand. weir invoices late lists the usage that still needs your decision."
 	case d != nil:
 		return d.warning(fate)
 	}
-	return "To send it after all, enqueue it again with a new subject_ref. Don't if somebody has done so, or it was " + string(fate) + " in another way."
+	return "To send it after all, enqueue it again with a new subject_ref, unless somebody has done so, or it was " +
+		string(fate) + " in another way."
 }
 
 func (d *doubt) warning(fate Fate) string {
-	return fmt.Sprintf("WARNING: %s, so it may be %s already. Enqueue it again only if its destination's records lack it.", d.why, fate)
+	return fmt.Sprintf("WARNING: %s, so it may be %s already. Enqueue it again only if it isn't in the destination's records.",
+		d.why, fate)
 }
 
 // warned returns the advice, with a warning if the item may be billed already.
@@ -207,8 +217,9 @@ func resendRisk(r *machine.Record, fate Fate) []string {
 	since := r.Now.Sub(*r.FirstAttemptAt)
 	p := provider.Of(r.Exporter) // a lane is usually named after its type
 	if !p.Forgetful() {
-		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it twice, unless what the lane "+
-			"sends to still knows its identifier. Stripe does for 24 hours, Metronome for 34 days; docs/destinations says it for the others.", units.Age(since))}
+		return []string{fmt.Sprintf("WARNING: the first attempt was %s ago. If it did arrive, --as pending delivers it "+
+			"twice, unless the destination still remembers its identifier. Stripe does for 24 hours, and Metronome for 34 "+
+			"days. For other destinations, see docs/destinations.", units.Age(since))}
 	}
 	if since < p.Remembers {
 		return []string{fmt.Sprintf("If you send it again, do so within %s: until then, %s recognises it and doesn't bill it twice.",

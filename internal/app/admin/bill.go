@@ -25,14 +25,14 @@ func doubtOf(r *machine.Record) *doubt {
 	d := &doubt{why: arrived, since: deref(cmp.Or(r.FirstAttemptAt, r.UnseenAttemptAt, &r.InsertedAt)), guarded: reasons[r.Code()].Mend != mendDoubt}
 	switch {
 	case r.RejectedOnWord:
-		d.why = arrived + " (a person has rejected the item without evidence)"
+		d.why = arrived + " (somebody marked the item as rejected, without evidence from the destination)"
 	case r.State == machine.Accepted, r.State == machine.Confirmed, r.State == machine.Rejected:
 		return nil
 	case r.Code() == maybeSentBefore:
 		d.why = "its row may have been sent before, as another item"
 		d.guarded = false
 	case r.Code() == repeated:
-		d.why = "an earlier item with its identity was sent"
+		d.why = "the same event was sent before, as an earlier item"
 		d.guarded = false
 	case r.UnseenAttemptAt != nil:
 		d.why = arrived + " from another copy of this database"

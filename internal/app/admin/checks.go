@@ -31,8 +31,10 @@ func (d *draft) check(ctx context.Context) error {
 	case d.request.Action == Abandon:
 		d.Checks = append(d.Checks, Answer{"Can it be undone?", "No. weir never sends an abandoned item.", true})
 		if d.Doubtful > 0 {
-			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?", fmt.Sprintf("Maybe. An earlier attempt or item may have arrived for %s, and abandoning takes nothing back. "+
-				"Look in its destination's records before you send it in another way.", units.Plural(d.Doubtful, "item")), true})
+			d.Checks = append(d.Checks, Answer{"Is it " + string(d.Fate()) + " already?",
+				fmt.Sprintf("Maybe. %s may have arrived earlier, and abandoning doesn't undo that. "+
+					"Check the destination's records before you send anything in another way.", units.Plural(d.Doubtful, "item")),
+				true})
 		}
 		if err := d.corrected(ctx); err != nil {
 			return err
@@ -57,7 +59,8 @@ func (d *draft) twice() Answer {
 	switch s := &d.sends; {
 	case s.rows > 0:
 		a.Warn = true
-		a.Answer = fmt.Sprintf("Yes. %s may have arrived before. A row that comes again has a new identifier, so no destination recognises it.",
+		a.Answer = fmt.Sprintf("Yes. %s may have arrived before. A repeated row gets a new identifier, so the destination "+
+			"can't recognise it as a duplicate.",
 			units.Plural(s.risky, "item"))
 	case s.risky > 0 && d.Messages:
 		a.Warn = true
@@ -67,17 +70,22 @@ func (d *draft) twice() Answer {
 	case d.Messages:
 		a.Answer = "No. The destination has taken none of them."
 	case s.risky > 0 && d.request.Action == Recover:
-		a.Warn, a.Answer = true, fmt.Sprintf("Only if %s's sums still change. They lack %s, for which the %s in which %[1]s recognises an identifier are over, or nearly.", provider, units.Plural(s.risky, "item"), memory)
+		a.Warn, a.Answer = true, fmt.Sprintf("Only if %s still counts an earlier attempt. So far, its sums don't include %s. "+
+			"But %[1]s ignores duplicates for only %[3]s, and that time is over or nearly over.",
+			provider, units.Plural(s.risky, "item"), memory)
 	case s.risky > 0:
-		a.Warn, a.Answer = true, fmt.Sprintf("Yes. %s may have arrived before, and the provider may not recognise the identifier. %s promises to for %s.", units.Plural(s.risky, "item"), provider, memory)
+		a.Warn, a.Answer = true, fmt.Sprintf("Yes. %s may have arrived before, and the provider may not recognise the "+
+			"duplicate. %s promises to ignore duplicates for only %s.", units.Plural(s.risky, "item"), provider, memory)
 	case d.onWord():
-		a.Answer = "No. They keep their horizon, within which " + provider + " recognises their identifiers. What isn't sent by then becomes uncertain again."
+		a.Answer = "No. weir sends the items only within their deduplication window, in which " + provider +
+			" ignores duplicates. An item that isn't sent by its end becomes uncertain again."
 	case !s.forget.IsZero():
 		a.Answer = fmt.Sprintf("Not if they are sent within %s: until then, %s recognises their identifiers.", units.Age(s.forget.Sub(s.now)), provider)
 	case s.old > 0:
 		a.Answer = fmt.Sprintf("No. Another copy of the database may have sent %s, so a relay checks Stripe's sums before it sends them.", units.Plural(s.old, "old item"))
 	case s.tried > 0:
-		a.Answer = fmt.Sprintf("No. An earlier attempt may have arrived for %s, but weir repeats an item only within the lane's horizon. After that it becomes uncertain.", units.Plural(s.tried, "item"))
+		a.Answer = fmt.Sprintf("No. An earlier attempt may have arrived for %s, but weir repeats an item only within the "+
+			"lane's deduplication window. After that, the item becomes uncertain.", units.Plural(s.tried, "item"))
 	}
 	return a
 }
@@ -91,10 +99,10 @@ func (d *draft) howLong(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a := Answer{Question: "How long?"}
+	a := Answer{Question: "How long will it take?"}
 	var parts []string
 	for name := range sorted.Map(d.sends.lanes) {
-		waits := "no relay runs it"
+		waits := "no relay runs this lane"
 		for _, r := range relays {
 			if l, runs := r.Lanes[name]; runs && waits != "" {
 				waits = cmp.Or(l.Aside, l.Waits)
@@ -104,11 +112,11 @@ func (d *draft) howLong(ctx context.Context) error {
 			}
 		}
 		if p := controls[name].Pause; p != nil {
-			waits = "it is " + PauseWords(p) + ", until somebody runs weir resume " + name
+			waits = "the lane is " + PauseWords(p) + ", until somebody runs weir resume " + name
 		}
-		says := "due at once"
+		says := "sending can start at once"
 		if waits != "" {
-			a.Warn, says = true, "they wait: "+waits
+			a.Warn, says = true, "the items must wait: "+waits
 		} else if l := d.causes.lane(name); l != nil && l.Limits().Rate > 0 {
 			limits := l.Limits()
 			seconds := math.Ceil(float64(d.sends.lanes[name]) / (limits.Rate * float64(limits.Batch)))

@@ -36,12 +36,12 @@ type Applied struct {
 }
 
 // ErrLapsed is returned for a preview that wasn't confirmed within 10 minutes, or finished within an hour.
-var ErrLapsed = errors.New("this preview has lapsed, so nothing more was done: run the preview again")
+var ErrLapsed = errors.New("this preview has expired, so nothing more was done: run the preview again")
 
 // CheckReason returns an InputError unless reason is fit for the record.
 func CheckReason(reason string) error {
 	if _, err := CheckText(reason); err != nil || utf8.RuneCountInString(strings.TrimSpace(reason)) < 3 || utf8.RuneCountInString(reason) > 500 {
-		return action.Inputf("give a reason of 3 to 500 characters, for those who look later")
+		return action.Inputf("give a reason of 3 to 500 characters, for the audit log")
 	}
 	return nil
 }

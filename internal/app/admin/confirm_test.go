@@ -135,7 +135,7 @@ func TestPreviewSaysWhatWouldHappen(t *testing.T) {
 	d.must(err)
 	d.is([]any{p.Matched, p.Ready, p.Customers, p.LeftOut()[0].ID, p.Moves}, "[5 4 2 5 [{stripe quarantined pending seats 4 1 0}]]")
 	d.is([]any{p.Bills[0].Customer, p.Bills[0].Value, p.Bills[1].Value}, "[cus_0 0.6 0.4]")
-	d.answers(p, "gone? No. 4 items", "twice? No.", "billed? Unknown: weir hasn't seen whether", "no relay runs it")
+	d.answers(p, "gone? No. 4 items", "twice? No.", "billed? Unknown: weir hasn't seen whether", "no relay runs this lane")
 
 	d.must(d.stripe.Seed(sandbox.Seed{Meters: []sandbox.Meter{{EventName: "seats"}}}))
 	d.pg.Exec(t, `INSERT INTO weir.edges VALUES ('t', date_trunc('second', now()) - interval '2 hours')`)
@@ -266,7 +266,7 @@ func TestLateResendNeedsItsOwnYes(t *testing.T) {
 	d.stage(1, "", `{}`)
 	d.fail(1, (*machine.Store).Doubt)
 	resend := RecoverAs(machine.Pending)
-	d.answers(d.look(resend), "No. They keep their horizon")
+	d.answers(d.look(resend), "No. weir sends the items only within their deduplication window")
 	d.stage(1, "restored", `{}`)
 	d.is(d.look(Requeue).Risky, "1") // however young it is
 	d.pg.Exec(t, `SET LOCAL session_replication_role = replica;

@@ -23,10 +23,13 @@ func (d *draft) doubted(ctx context.Context, f *inspect.Filter) (sure []int64, e
 
 // doubtChecks returns what a person should know before they confirm items on their word.
 func (d *draft) doubtChecks() []Answer {
-	all := []Answer{{"What changes?", "Nothing at the destination: correct it there first. weir stops naming the items, and you can't undo that.", true}}
+	all := []Answer{{"What changes?", "Nothing changes at the destination, so make any correction there first. " +
+		"weir stops listing the items as in doubt, and you can't undo that.", true}}
 	if i := slices.IndexFunc(d.Moves, func(m Move) bool { return d.db.Settings.Bills(m.Lane) }); i >= 0 {
-		all = append(all, Answer{"Is there evidence?", d.db.Settings.Provider(d.Moves[i].Lane) + "'s sums may have it: try weir reconcile first. " +
-			"weir bills no difference for items that you confirm, and if it compares their hours later, they are a surplus to acknowledge.", true})
+		all = append(all, Answer{"Is there evidence?", d.db.Settings.Provider(d.Moves[i].Lane) +
+			"'s sums may show what has arrived, so try weir reconcile first. Once you confirm an item, weir bills no " +
+			"difference for it. If weir compares the item's hour later, it reports the item as a surplus, which you must " +
+			"acknowledge.", true})
 	}
 	return all
 }

@@ -50,7 +50,9 @@ func (d *draft) add(r *machine.Record, result Result) {
 	late := result.To == machine.Pending && d.onWord() && d.late(r)
 	bills := d.types.fate(r.Exporter) == Billed
 	if late && bills && r.Now.Sub(deref(r.FirstAttemptAt)) < provider.Default.Remembers { // later, the action's caution says so
-		result.Caution = "its horizon begins anew. If it did arrive, and the provider has forgotten its identifier when it is sent, this bills it twice."
+		result.Caution = "this restarts the time in which weir may send the item (its horizon). " +
+			"If an earlier attempt did arrive, and the provider has forgotten the identifier by the next one, the item is " +
+			"billed twice."
 	}
 	if result.Problem == "" && d.onWord() {
 		if against := d.word.weigh(r, result.To, d.db.Settings.Provider(r.Exporter)); against != "" {

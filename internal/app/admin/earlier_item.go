@@ -52,7 +52,8 @@ func (e *earlierItem) advice() []string {
 	switch {
 	case e.State != machine.Pending && e.State != machine.Leased:
 		why := ReasonOf(e.Record).ForFate(e.Fate).Words + " (" + cmp.Or(e.LastFailure(), e.Code()) + ")"
-		return []string{say("is " + string(e.State) + ", and blocks the lane until a person settles it: " + why + "."), show}
+		return []string{say("is " + string(e.State) + ", and blocks the lane until somebody fixes or abandons it: " + why + "."),
+			show}
 	case e.failure() != "":
 		return []string{
 			say(e.failure()),

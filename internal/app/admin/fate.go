@@ -65,6 +65,6 @@ func (f Fate) TwiceFlag() string {
 
 // riskRefused returns the error for a confirmation that lacks MayBillTwice.
 func riskRefused(items int, fate Fate) error {
-	return action.Inputf("%s may be %s twice, so nothing was done: accept that separately, in a shell with %s",
+	return action.Inputf("%s may be %s twice, so nothing was done: to accept that risk, run the command in a shell with %s",
 		units.Plural(items, "item"), fate, fate.TwiceFlag())
 }

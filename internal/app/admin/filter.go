@@ -99,7 +99,7 @@ func AddFilter(f *inspect.Filter, query url.Values) error {
 	for name, given := range sorted.Map(query) {
 		i := slices.Index(names, name)
 		if name == "q" {
-			return action.Inputf("q is the console's search, and no filter: use --customer, --tenant or --subject")
+			return action.Inputf("q is the console's search, not a filter: use --customer, --tenant or --subject")
 		}
 		if i < 0 {
 			return action.Inputf("there is no filter %q%s", name, setting.DidYouMean(name, names))
@@ -226,9 +226,9 @@ func pair(s string) (string, error) {
 	case strings.ContainsAny(key[len(key)-1:], "<>!~") || value[0] == '=':
 		return "", errors.New("only equal values can be searched: write key=value, with one =")
 	case strings.ContainsAny(value[:1], "{[") && json.Valid([]byte(value)):
-		return "", errors.New("name one value in it, as in buyer.id=7 or tags=vip")
+		return "", errors.New("a whole object or array can't be searched: name one value in it, as in buyer.id=7 or tags=vip")
 	case value[0] == '*' || value[len(value)-1] == '*':
-		return "", errors.New("only whole values can be searched: if the * belongs to it, put it in double quotes")
+		return "", errors.New("only whole values can be searched: if the * is part of the value, put the value in double quotes")
 	case len(inspect.KeyParts(key)) > inspect.MostKeyParts:
 		return "", fmt.Errorf("a key has at most %d parts: use weir list --payload-contains", inspect.MostKeyParts)
 	case json.Unmarshal([]byte(value), &quoted) == nil && strings.ContainsRune(quoted, 0):

@@ -49,7 +49,8 @@ func (d *draft) ofHour(ctx context.Context) error {
 			{"What is billed?", fmt.Sprintf("Nothing changes at %s: the customer is billed for %s, which is %s more than weir has sent.", d.provider().Name, h.Found, h.Found.Sub(h.Expected)), false},
 			{"What follows?", fmt.Sprintf("From now on, weir expects that sum. The next comparison confirms %s.", units.Plural(h.Items, "item")), false},
 			{"Can it be undone?", "Yes, with weir reconcile --undo.", false},
-			{"Can it bill twice?", "Only if you record that usage in weir too, as after a failover has lost its rows. If you can still do that, don't acknowledge the hour.", false},
+			{"Can it bill twice?", "Only if you later record the extra usage in weir too, for example to restore rows that a " +
+				"failover has lost. If you can still restore them, don't acknowledge the hour.", false},
 		}
 	}
 	d.Selection, d.Fingerprint = Place(h.Key), h.Fingerprint(d.Action)
@@ -80,16 +81,18 @@ func (d *draft) ofMissing(ctx context.Context) error {
 	const addsUp = "Does it add up?"
 	switch h := d.Hour; {
 	case h.Status == reconcile.Unclear:
-		d.warn(addsUp, "Only if "+provider+" has counted none of them. It gives no sum: "+h.Why)
+		d.warn(addsUp, "Only if "+provider+" has counted none of these items. It gives no sum for the hour: "+h.Why)
 	case !rest.IsZero():
-		d.warn(addsUp, fmt.Sprintf("Only with items of other databases: %s lacks %s more. Take those as missing there.",
+		d.warn(addsUp, fmt.Sprintf("Not with these items alone: %s lacks %s more. Mark the hour's items in the other "+
+			"databases as missing too.",
 			provider, rest))
 	default:
-		yes := fmt.Sprintf("Yes. They make exactly the %s that %s lacks.", h.Expected.Sub(h.Found), provider)
+		yes := fmt.Sprintf("Yes. These items add up to exactly the %s that %s lacks.", h.Expected.Sub(h.Found), provider)
 		d.Checks = []Answer{{Question: addsUp, Answer: yes}}
 	}
 	d.warn("Can it be undone?", "No, and nothing is sent. To bill the usage, run weir replace afterwards.")
-	d.warn("Can it bill twice?", "Yes, if you enqueue it again and the event is only late. First get an error report from "+provider+", or an answer from its support.")
+	d.warn("Can it bill twice?", "Yes, if you send the usage again, and the first event was only delayed. "+
+		"First get an error report from "+provider+", or an answer from its support.")
 	return nil
 }
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/action"
 	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/internal/delivery/onpurpose"
@@ -18,13 +18,14 @@ import (
 
 // UnknownLane returns the InputError for a lane that isn't among all.
 func UnknownLane(all purpose.Lanes, name string) error {
-	return action.Inputf("neither the settings nor a relay has the lane %q. They have %s: correct the name, or --config",
+	return action.Inputf("neither the settings nor a relay has the lane %q. They have %s: correct the name, or pass another "+
+		"file with --config",
 		name, config.Some(slices.Sorted(maps.Keys(all))))
 }
 
 // PauseWords says who has paused a lane, as in "paused by ann since 2027-01-02T08:00:00Z (maintenance)".
 func PauseWords(p *control.Pause) string {
-	return sanitize.Line(fmt.Sprintf("paused by %s since %s (%s)", p.Actor, p.Since.UTC().Format(time.RFC3339), p.Reason))
+	return sanitize.Line(fmt.Sprintf("paused by %s since %s (%s)", p.Actor, units.Time(p.Since), p.Reason))
 }
 
 // nextWithControls is next, with the pause that keeps a pending item back, or the retry that ends its wait.

@@ -113,7 +113,8 @@ func (d *draft) ofItems(ctx context.Context) error {
 		switch {
 		case result.Problem != "":
 		case slices.Contains(sure, r.ID):
-			result.Problem = "it isn't in doubt: only the provider's sums confirm it"
+			result.Problem = "it isn't in doubt after a failover, so you can't confirm it by hand: weir confirms it by the " +
+				"provider's sums"
 		case act == Resend:
 			result = d.resent(r, result, rejected)
 		case act == Replay:
@@ -125,7 +126,7 @@ func (d *draft) ofItems(ctx context.Context) error {
 		case act == Recover:
 			result.follow(r, proven[r.ID])
 		case slices.ContainsFunc(standing, func(h control.TenantHold) bool { return h.Covers(r) }):
-			result.Problem = "its tenant has a standing hold: run weir release first"
+			result.Problem = "its tenant is on hold: run weir release first"
 		case act == Requeue:
 			result.Problem = d.causes.check(ctx, r)
 		}

@@ -32,12 +32,13 @@ type OutOfOrder struct {
 
 // Warning says what would happen, and why that matters.
 func (o *OutOfOrder) Warning() string {
-	effect := "A receiver that keeps what arrives last would go back to older data."
+	effect := "A receiver that keeps the last message it gets would end up with older data."
 	if o.EndsAtNewest {
-		effect = "So weir then sends the newest message of each such key again."
+		effect = "So weir then sends the newest message of each affected ordering key again."
 	}
 	if o.Items == 0 {
-		return "These items may arrive after later ones of the same key: too many have come since to check them all. " + effect
+		return "These items may arrive after later ones of the same ordering key. There are too many later items to " +
+			"check them all. " + effect
 	}
 	items := units.Plural(o.Items, "item")
 	later := units.Plural(o.Later, "later item")
@@ -45,7 +46,7 @@ func (o *OutOfOrder) Warning() string {
 		items = "At least " + items
 		later = "at least " + later
 	}
-	return fmt.Sprintf("%s would arrive after %s of the same key, such as item %d after item %d. %s",
+	return fmt.Sprintf("%s would arrive after %s of the same ordering key, such as item %d after item %d. %s",
 		items, later, o.Example, o.ExampleLater, effect)
 }
 
@@ -129,7 +130,8 @@ func (db *Database) recheckOrder(ctx context.Context, p *Preview) error {
 	}
 	now, err := db.outOfOrder(ctx, act, items)
 	if now != nil {
-		return action.Inputf("later items have come since this preview, so nothing was done. %s Run the preview again", now.Warning())
+		return action.Inputf("later items were enqueued or sent since this preview, so nothing was done. "+
+			"%s Run the preview again", now.Warning())
 	}
 	return err
 }

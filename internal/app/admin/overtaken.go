@@ -27,12 +27,12 @@ const (
 	mostNamed = 200
 )
 
-const overtakenHarm = "If you send those again, a receiver that keeps what arrives last goes back to older data."
+const overtakenHarm = "If you send the older messages now, a receiver that keeps the last message it gets ends up with older data."
 
 // Warning says why the group's items can't simply be sent again.
 func (o *Overtaken) Warning() string {
 	if o.Items == 0 {
-		return "Later messages may have overtaken these: too many have come since to check them all. " + overtakenHarm
+		return "Later messages may have overtaken these. There are too many later messages to check them all. " + overtakenHarm
 	}
 	return o.finding() + " " + overtakenHarm + " Run weir queue again after each step."
 }
@@ -42,7 +42,7 @@ func (o *Overtaken) finding() string {
 	if o.AtLeast {
 		items = "at least " + items
 	}
-	return "Later messages of the same key have overtaken " + items + "."
+	return "Later messages of the same ordering key have overtaken " + items + "."
 }
 
 // Advice is the group's Mend. If its items may be overtaken, it says that first, and leaves the steps to weir queue.
@@ -51,9 +51,10 @@ func (g Group) Advice() string {
 	case g.Overtaken == nil:
 		return g.Mend
 	case g.Overtaken.Items == 0:
-		return "Later messages may have overtaken these. " + overtakenHarm + " `weir queue` checks that, and has the steps"
+		return "Later messages may have overtaken these. " + overtakenHarm +
+			" `weir queue` checks that, and lists the commands to run"
 	}
-	return g.Overtaken.finding() + " " + overtakenHarm + " `weir queue` has the steps"
+	return g.Overtaken.finding() + " " + overtakenHarm + " `weir queue` lists the commands to run"
 }
 
 // overtakenCommands is Commands for a group with overtaken items. Only the user knows what the receiver needs.
@@ -73,8 +74,8 @@ func (g Group) overtakenCommands() (commands []string) {
 	}
 	ids := joinIDs(o.IDs, " ")
 	return append(commands,
-		command("overtaken: if the receiver needs only each key's latest message", drop, ids),
-		command("overtaken: only if the receiver needs every message, and takes them in any order", send, ids))
+		command("overtaken: give them up, if the receiver needs only each ordering key's latest message", drop, ids),
+		command("overtaken: send them only if the receiver needs every message, and takes them in any order", send, ids))
 }
 
 // sendingAction returns the action that would send an item which waits in a state.

@@ -48,13 +48,17 @@ func (d *draft) inTime(ctx context.Context) error {
 	const question = "Will it be billed?"
 	all, err := d.db.prospects(ctx, d.provider(), d.sends.usage.Extremes()...)
 	if pgerr.Missing(err) {
-		d.warn(question, "Unknown: this role may not read billing periods and invoice lines.")
+		d.warn(question, "Unknown: this database role may not read billing periods and invoice lines.")
 		return nil
 	} else if err != nil {
 		return err
 	}
 	var answer string
 	d.Late, answer = prospect.Judge(all, d.sends.now)
+	switch d.Late {
+	case prospect.AllUnsubscribed, prospect.SomeUnsubscribed, prospect.AllUnlined, prospect.SomeUnlined:
+		answer += " " + all[slices.IndexFunc(all, prospect.Prospect.Unbilled)].Step()
+	}
 	if d.Late != prospect.AllLate { // no change of a subscription reopens an invoice
 		answer += " " + prospect.AsOf(all, d.sends.now)
 	}
@@ -79,8 +83,8 @@ func (db *Database) recheckTime(ctx context.Context, p *Preview) error {
 		err = d.inTime(ctx)
 	}
 	if err == nil && d.Late.Worse(p.Late) {
-		return action.Inputf("since this preview, weir has found no price or a period has closed for its usage, so nothing " +
-			"was done: run the preview again")
+		return action.Inputf("since this preview, an invoice for the usage has closed or weir has found that the usage has " +
+			"no price, so nothing was done: run the preview again")
 	}
 	return err
 }
@@ -115,9 +119,9 @@ func (p *Preview) Condition() string {
 	late := p.Late.Provided()
 	switch {
 	case p.Unchecked > 0 && late != "":
-		return ", if the cause is gone and " + late
+		return ", if the cause is fixed and " + late
 	case p.Unchecked > 0:
-		return ", if the cause is gone"
+		return ", if the cause is fixed"
 	case late != "":
 		return ", if " + late
 	}
@@ -149,7 +153,8 @@ func (db *Database) offInvoice(ctx context.Context, r *machine.Record) ([]string
 		check := command("looks for that invoice now", "invoices --customer %s", sanitize.Argument(p.Customer))
 		return []string{MaybeOffInvoice + ". " + sanitize.Line(p.WhyUninvoiced()), check}, nil
 	case p.Undecided:
-		return []string{"The provider has accepted it, but the invoice differs from the usage of its period, which waits for a decision.", decide}, nil
+		return []string{"The provider has accepted it, but the invoice for its period differs from the recorded usage. " +
+			"You must decide what happens to the difference.", decide}, nil
 	case p.Dropped() && !p.InGap && !p.Finalized:
 		check := command("shows whether an invoice lacks it", "invoices --customer %s", sanitize.Argument(p.Customer))
 		return []string{MaybeOffInvoice + ". " + sanitize.Line(p.WhyChanged()), check}, nil

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
@@ -66,7 +66,7 @@ func (f *Flow) NotCompared() string {
 
 // Place names the hour of a customer on a meter.
 func Place(k reconcile.Key) string {
-	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), k.Hour.Format(time.RFC3339))
+	return fmt.Sprintf("%s on %s, %s", sanitize.Line(k.Customer), sanitize.Line(k.Meter), units.Time(k.Hour))
 }
 
 // BillingLanes returns the names of the lanes that bill, in order. only, unless it is "", limits them to one.

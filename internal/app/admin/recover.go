@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/machine"
@@ -43,7 +43,7 @@ func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]re
 		found, made, err := reconciler.Search(ctx, items, (d.request.MaxRequests+1)/2)
 		var unsearched string
 		if errors.Is(err, reconcile.ErrDenied) {
-			unsearched = " (by the sums alone: the token may not search for events)"
+			unsearched = " (by the sums alone: the API token may not search for events)"
 		} else if err != nil {
 			d.Broken[lane] = err
 		}
@@ -64,7 +64,7 @@ func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]re
 		}
 		d.Skipped += report.Skipped
 		for id, over := range report.Early {
-			unproven(id, provider+"'s sum of its hour isn't final yet: try again after "+over.UTC().Format(time.RFC3339))
+			unproven(id, provider+"'s sum of its hour isn't final yet: try again after "+units.Time(over))
 		}
 		for _, c := range report.Comparisons {
 			for _, v := range c.Verdicts() {
@@ -84,7 +84,8 @@ func (result *Result) follow(r *machine.Record, p reconcile.Proven) {
 		p = reconcile.Proven{Why: "it has changed while weir asked the provider: try again"}
 	}
 	result.To, result.Verdict = p.To, cmp.Or(p.Verdict, reconcile.CannotTell)
-	result.Why = cmp.Or(p.Why, "its meter can't be compared, its payload is invalid, or the request was skipped")
+	result.Why = cmp.Or(p.Why, "weir has no sum to check it against: its meter can't be compared, its payload is invalid, or "+
+		"--max-requests was reached")
 	if p.To == machine.None {
 		result.Problem = result.Why
 	}

@@ -126,7 +126,7 @@ func (db *Database) rejections(ctx context.Context, f inspect.Filter, types lane
 func (j *rejections) judge(r *machine.Record) (problem, risk string) {
 	switch d := doubtOf(r); {
 	case j.settled[r.ID]:
-		return "it is settled: its usage was written off with its invoice line. Close it with weir abandon", ""
+		return "its usage was written off with its invoice line, so it must not be sent. Close it with weir abandon", ""
 	case j.unsendable[r.ID] != "":
 		return j.unsendable[r.ID], ""
 	case d != nil:
@@ -151,7 +151,7 @@ func (db *Database) noteWrittenOff(ctx context.Context, queue *Waiting, types la
 		}
 		if settled, err := db.writtenOff(ctx, items, types); err == nil && int64(len(settled)) == g.Items {
 			g.settled = true
-			g.advise(Abandon, "Its usage is written off: abandon it")
+			g.advise(Abandon, "Somebody has written this usage off, so don't send it again. Run weir abandon")
 		}
 	}
 }

@@ -27,8 +27,8 @@ import (
 // Finding none proves nothing, and previews say so: see cannotKnow.
 
 // cannotKnow answers whether rejected usage can be billed twice, if no item looks like a repeat of it.
-const cannotKnow = "Only if somebody has recorded this usage again. No later item looks like that, but weir can't know: " +
-	"it doesn't compare raw usage, and may miss a repeat with a new subject_ref and time."
+const cannotKnow = "Only if somebody has recorded this usage again. No later item looks like a duplicate, but weir can't " +
+	"know for sure: it doesn't compare raw usage, and may miss a duplicate with a new subject_ref and time."
 
 var replaces = regexp.MustCompile(`~(\d+)(?:~\d+)*$`)
 

@@ -228,7 +228,7 @@ func merged(text json.RawMessage, changes string) (json.RawMessage, error) {
 		return nil, fmt.Errorf("--payload: %w", err)
 	}
 	if new == nil {
-		return nil, errors.New("--payload: is null: need an object")
+		return nil, errors.New("--payload: must be a JSON object, not null")
 	}
 	if err := json.Unmarshal(text, &fields); err != nil {
 		return nil, err

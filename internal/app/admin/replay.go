@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -143,7 +142,8 @@ func replayOf(r *machine.Record, operation int64) outbox.Item {
 // checkReplay adds what a person should know before they replay the messages of f.
 func (d *draft) checkReplay(ctx context.Context, f inspect.Filter, replay *replayDraft) error {
 	if len(replay.unnamed) > 0 {
-		d.warn("Which lanes are left out?", config.Some(replay.unnamed)+". Their receivers may add messages up, so name them with --lane.")
+		d.warn("Which lanes are left out?", config.Some(replay.unnamed)+". Their receivers may count a replayed message "+
+			"twice. To replay such a lane anyway, name it with --lane.")
 	}
 	if d.Ready > 0 {
 		d.warn("What is sent?", "A copy of each message, with a new identifier. So a receiver that ignores repeats handles it again.")
@@ -152,21 +152,25 @@ func (d *draft) checkReplay(ctx context.Context, f inspect.Filter, replay *repla
 			return err
 		}
 		for lane, n := range sorted.Map(d.sends.lanes) {
-			answer := fmt.Sprintf("Its receiver counts %s again.", units.Plural(n, "message"))
+			answer := fmt.Sprintf("Its receiver gets %s again, as if new.", units.Plural(n, "message"))
 			if d.db.orderOf(lane, relays) != machine.BestEffort {
-				answer += " If a key has a newer message by then, weir also sends that one again, so that the key ends at it."
+				answer += " If an ordering key has a newer message by then, weir also sends that message again, so that it " +
+					"arrives last."
 			}
 			d.warn("And in lane "+lane+"?", answer)
 		}
-		order := Answer{Question: "In which order?", Answer: "In their old order, behind all that are enqueued by then."}
+		order := Answer{Question: "In which order?", Answer: "In their original order, after the messages that are " +
+			"already waiting."}
 		if len(d.originals) > action.Portion && !slices.IsSorted(d.originals) {
 			order.Warn = true
-			order.Answer += " Among so many, a message that was replaced may keep the later place of its replacement."
+			order.Answer += " In a replay this large, a message that was once replaced may be sent at the later position of " +
+				"its replacement."
 		}
 		d.Checks = append(d.Checks, order)
 	}
 	if replay.repeats > 0 {
-		answer := "Each message is sent once, so this skips " + units.Plural(replay.repeats, "item") + " that they have made."
+		answer := "Each message is sent once, so this skips " + units.Plural(replay.repeats, "item") +
+			" that earlier replays have enqueued."
 		d.Checks = append(d.Checks, Answer{Question: "And earlier replays?", Answer: answer})
 	}
 	if f.Since.IsZero() {
@@ -174,8 +178,9 @@ func (d *draft) checkReplay(ctx context.Context, f inspect.Filter, replay *repla
 	}
 	late, earliest, err := monitor.ReadDeliveredLate(ctx, d.db, f)
 	if err == nil && late > 0 {
-		d.warn("Is that all?", fmt.Sprintf("The lane also delivered %s in this time, enqueued before it. To include such messages, begin at %s.",
-			units.Plural(late, "message"), earliest.UTC().Format(time.RFC3339)))
+		d.warn("Is that all?", fmt.Sprintf("No. In this time range, the lane also delivered %s enqueued before the range "+
+			"began. To include such messages, begin the range at %s.",
+			units.Plural(late, "message"), units.Time(earliest)))
 	}
 	return err
 }

@@ -30,7 +30,7 @@ func (db *Database) EndAtNewest(ctx context.Context, applied *Applied) error {
 		return nil
 	}
 	if err := db.endAtNewest(ctx, applied); err != nil {
-		return fmt.Errorf("the messages are replayed, but their keys may end at older ones: %w", err)
+		return fmt.Errorf("the messages are replayed, but an older message may now arrive last for some ordering keys: %w", err)
 	}
 	return nil
 }

@@ -93,7 +93,8 @@ func (d *draft) resent(r *machine.Record, result Result, known *rejections) Resu
 
 // resendChecks returns what a person should know before they send rejected items again.
 func (d *draft) resendChecks() []Answer {
-	twice := Answer{Question: d.twiceQuestion(), Answer: "Not through weir: they were refused, and none has a replacement. Abandon any that somebody has sent again by hand."}
+	twice := Answer{Question: d.twiceQuestion(), Answer: "Not through weir: the destination refused these items, and none " +
+		"has been replaced yet. Abandon any item that somebody has sent again by hand."}
 	if !d.Messages {
 		twice.Answer = cannotKnow
 	}
@@ -101,13 +102,16 @@ func (d *draft) resendChecks() []Answer {
 		twice.Warn = true
 		twice.Answer = fmt.Sprintf("Maybe, for %s: see the caution. Abandon an item only if you find that it has arrived in another way.", units.Plural(d.Risky, "item"))
 	}
-	order := Answer{Question: "In which order?", Answer: "They are enqueued in their old order. Only a lane with stop_the_line has kept later items behind them."}
+	order := Answer{Question: "In which order?", Answer: "The copies are enqueued in their original order. " +
+		"Later items may have been sent already, unless the lane has order: stop_the_line."}
 	if len(d.originals) > action.Portion && !slices.IsSorted(d.originals) {
 		order.Warn = true
-		order.Answer = "Among so many, the copies that were rejected again lose their place. If the order matters, first send those by their ids."
+		order.Answer = "With this many items, those that are themselves copies of earlier items lose their original " +
+			"position. If the order matters, first replace those by their ids."
 	}
 	return []Answer{
-		{Question: "What is sent?", Answer: "A copy of each item, with a new identifier. The item stays rejected, and names its copy."},
+		{Question: "What is sent?", Answer: "A copy of each item, with a new identifier. The original stays rejected, and " +
+			"its history links to the copy."},
 		{Question: "Is the cause gone?", Answer: "Only sending shows that. If it isn't, the copies are rejected too.", Warn: true},
 		order,
 		twice,

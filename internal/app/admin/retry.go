@@ -73,7 +73,7 @@ func sentAgainBy(r *machine.Record, fate Fate) string {
 func retryChecks() []Answer {
 	return []Answer{
 		{Question: "What changes?", Answer: "Only the time of the next attempt. The identifier and the order stay."},
-		{Question: "And the lane?", Answer: "Its relays stop waiting for the destination, even if that has asked them to wait."},
+		{Question: "And the lane?", Answer: "Relays try the lane again at once, even if the destination has asked them to wait."},
 		{Question: "If it fails again?", Answer: "The attempt counts like any other, and the item waits again."},
 	}
 }

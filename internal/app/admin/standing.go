@@ -13,6 +13,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/billing/count/cutover"
 	"github.com/weir-relay/weir/internal/delivery/control"
@@ -45,10 +46,11 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 		}
 		answer := "They are held too, until you run weir release."
 		if d.mayHoldUsage(f.Lanes) {
-			answer += " Usage is still counted. Release it before its invoice closes, or it is late."
+			answer += " Usage is still counted. Release it before its invoice closes, or it misses that invoice."
 		}
 		if d.db.Settings.Several() {
-			answer += " This holds only in database " + d.db.Settings.Label() + ": repeat it in each that has items of the tenant."
+			answer += " The hold applies only in database " + d.db.Settings.Label() +
+				": repeat the command in each database that has items of the tenant."
 		}
 		d.warn("And later items?", answer)
 		d.otherTenants(ctx, f.Tenants)
@@ -64,10 +66,10 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 	case act == Release:
 		holds, err := control.ReadHolds(ctx, d.db, f.Tenants...)
 		for _, h := range holds {
-			answer := fmt.Sprintf("That of %s by %s, since %s (%s)", holdWords(h), h.Actor, h.Since.UTC().Format(time.RFC3339), h.Reason)
+			answer := fmt.Sprintf("The hold on %s, set by %s at %s (%s),", holdWords(h), h.Actor, units.Time(h.Since), h.Reason)
 			if wholeTenants(f) && (len(f.Lanes) == 0 || slices.Contains(f.Lanes, h.Lane)) {
 				d.Standing = append(d.Standing, h)
-				d.warn("Does a standing hold end?", answer+" ends. What it holds until then is sent too.")
+				d.warn("Does a standing hold end?", answer+" ends. Items that it catches before you confirm are sent too.")
 			} else if d.touches(h) {
 				d.warn("Does a standing hold end?", answer+" stays: to end it, select only the tenant.")
 			}
@@ -101,7 +103,8 @@ func (d *draft) otherTenants(ctx context.Context, names []string) {
 		others = append(others, fellows...)
 	}
 	if slices.Sort(others); len(others) > 0 {
-		d.warn("Is the whole customer held?", "NO. Its usage also has the tenant_key "+config.Some(slices.Compact(others))+": add that with --tenant.")
+		d.warn("Is the whole customer held?", "NO. The customer also has usage under the tenant_key "+
+			config.Some(slices.Compact(others))+": add that with --tenant.")
 	}
 }
 

@@ -47,7 +47,8 @@ func story(r *machine.Record, attempts []machine.Attempt, done []inspect.Operati
 		if gap := a.Number - number - 1; gap > 0 {
 			why := "removed by retention"
 			if number > 0 {
-				why = fmt.Sprintf("an item keeps its first %d and its latest %d", machine.FirstAttemptsKept, machine.LatestAttemptsKept)
+				why = fmt.Sprintf("weir keeps only an item's first %d and latest %d attempts", machine.FirstAttemptsKept,
+					machine.LatestAttemptsKept)
 			}
 			steps = append(steps, Step{Kind: "missing", Text: "Not in the history: " + units.Plural(gap, "attempt"), Detail: why})
 		}
@@ -107,7 +108,8 @@ func lastClaim(r *machine.Record, attempts []machine.Attempt, done []inspect.Ope
 // gaveUp adds a step if the item was uncertain next, although its last attempt had asked for another one.
 func gaveUp(steps []Step, next machine.State) []Step {
 	if a := steps[len(steps)-1].Attempt; next == machine.Uncertain && a != nil && a.Outcome == "retry" {
-		return append(steps, Step{At: a.At, Kind: "uncertain", Text: "Uncertain: no attempt or no time was left"})
+		return append(steps, Step{At: a.At, Kind: "uncertain", Text: "Uncertain: the attempts were used up, or the " +
+			"deduplication window had ended"})
 	}
 	return steps
 }
@@ -124,7 +126,7 @@ var outcomeWords = map[string]string{
 func attemptStep(r *machine.Record, a *machine.Attempt) Step {
 	text := fmt.Sprintf("Attempt %d %s", a.Number, outcomeWords[a.Outcome])
 	if a.Seconds > 0 {
-		text += " after " + max(a.Took().Round(time.Millisecond), time.Millisecond).String()
+		text += " after " + units.Duration(max(a.Took().Round(time.Millisecond), time.Millisecond))
 	} else if !a.MayHaveArrived && a.Outcome != "accepted" {
 		text = fmt.Sprintf("Attempt %d sent nothing, and %s", a.Number, outcomeWords[a.Outcome])
 	}

@@ -20,7 +20,8 @@ func (u *UncertainMessages) Warning() string {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	return fmt.Sprintf("Not included: %s (%s). An uncertain message may have arrived already.\n"+
-		"This separate step sends each again with its old identifier. A consumer that doesn't deduplicate may then handle it twice:",
+		"The following command sends each again with its old identifier. A consumer that doesn't deduplicate may then "+
+		"handle it twice:",
 		units.Plural(u.Items, "uncertain message"), names)
 }
 

@@ -13,7 +13,7 @@ import (
 func AsOf(all []Prospect, now time.Time) string {
 	read := slices.MinFunc(all, func(a, b Prospect) int { return a.ReadAt.Compare(b.ReadAt) }).ReadAt
 	if read.IsZero() {
-		return "weir hasn't followed the subscriptions so far, so it may not know of a change."
+		return "weir hasn't read the subscriptions yet, so it may not know of a change."
 	}
 	return fmt.Sprintf("weir last read the subscriptions %s ago.", units.Age(max(now.Sub(read), 0)))
 }
@@ -21,26 +21,27 @@ func AsOf(all []Prospect, now time.Time) string {
 // Ending says what had Ended, as a sentence without its full stop.
 func (p Prospect) Ending() string {
 	if p.Removed {
-		return fmt.Sprintf("The price for %s had been removed from the subscription of %s by %s", p.Meter, p.Customer, moment(p.Ended))
+		return fmt.Sprintf("The price for %s had been removed from the subscription of %s by %s", p.Meter, p.Customer, units.Time(p.Ended))
 	}
-	return fmt.Sprintf("The subscription of %s had ended by %s", p.Customer, moment(p.Ended))
+	return fmt.Sprintf("The subscription of %s had ended by %s", p.Customer, units.Time(p.Ended))
 }
 
 // WhyChanged says why usage whose price has Changed may not be billed.
 func (p Prospect) WhyChanged() string {
-	change, effect := "replaced", "may have settled the earlier usage of the period then"
+	change, effect := "replaced", "may have closed the billing of the period's earlier usage at that moment"
 	if p.Removed {
 		change = "removed"
 	}
 	if p.Drops {
-		effect = "drops the earlier usage of the period at such a change"
+		effect = "doesn't bill the usage from earlier in the period after such a change"
 	}
-	return fmt.Sprintf("The price of %s for %s was %s at %s, and the provider %s.", p.Customer, p.Meter, change, moment(p.Changed), effect)
+	return fmt.Sprintf("The price of %s for %s was %s at %s, and the provider %s.", p.Customer, p.Meter, change, units.Time(p.Changed), effect)
 }
 
 // WhyUninvoiced says why usage that AwaitsLastInvoice may not be billed.
 func (p Prospect) WhyUninvoiced() string {
-	return p.Ending() + ", and weir has seen no last invoice. If it was cancelled without one, nothing bills this usage."
+	return p.Ending() + ", and weir has seen no final invoice. If the subscription was cancelled without one, nothing bills " +
+		"this usage."
 }
 
 // Step says what a person can do about usage that is Unbilled or Unseen, or has a Gap.
@@ -59,9 +60,10 @@ func (p Prospect) Step() string {
 	case settle.Unsubscribed, settle.NoSubscription:
 		return "If the customer should pay for this usage, " + subscribe
 	case settle.Uninvoiced:
-		return "If the customer owes this usage, bill it by hand, unless somebody has done so. In future, cancel with a last invoice."
+		return "If the customer owes this usage, bill it by hand, unless somebody has done so. " +
+			"In future, cancel subscriptions with a final invoice."
 	case settle.Trial, settle.Pause:
-		return "Such usage is free. If the customer should pay for it, bill it by hand."
+		return "Usage during a trial or a pause is free. If the customer should pay for it, bill it by hand."
 	}
 	return addPrice
 }

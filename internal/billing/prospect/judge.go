@@ -40,17 +40,17 @@ var outlooks = map[Lateness]struct {
 	bills, because, provided string
 }{
 	MaybeLate:         {rank: 1, provided: "the invoice is still open"},
-	MaybeUnsubscribed: {rank: 1, provided: "the subscription goes on"},
-	MaybeUninvoiced:   {rank: 1, provided: "a last invoice follows"},
-	MaybeDropped:      {rank: 1, provided: "a later invoice takes usage from before the change of price"},
+	MaybeUnsubscribed: {rank: 1, provided: "the subscription is still active"},
+	MaybeUninvoiced:   {rank: 1, provided: "the ended subscription gets a final invoice"},
+	MaybeDropped:      {rank: 1, provided: "a later invoice includes usage from before the price changed"},
 	MaybeUnlined:      {rank: 1, provided: "the customer has got a subscription with a price"},
-	SomeLate:          {rank: 2, bills: "not bill all of it yet", because: "an invoice is closed"},
-	SomeUnsubscribed:  {rank: 2, bills: "not bill all of it", because: "a subscription has ended"},
-	SomeUnlined:       {rank: 2, bills: "not bill all of it", because: "no invoice awaits a part"},
+	SomeLate:          {rank: 2, bills: "not bill everything yet", because: "the invoice for some of the usage is closed"},
+	SomeUnsubscribed:  {rank: 2, bills: "not bill everything", because: "some of the usage is from after its subscription ended"},
+	SomeUnlined:       {rank: 2, bills: "not bill everything", because: "some of the usage isn't covered by a paid subscription"},
 	AllLate:           {rank: 3, bills: "bill nothing yet", because: "the invoice is closed"},
 	TooLate:           {rank: 4, bills: "bill nothing", because: "the invoice is closed"},
 	AllUnsubscribed:   {rank: 4, bills: "bill nothing", because: "the subscription has ended"},
-	AllUnlined:        {rank: 4, bills: "bill nothing", because: "no invoice awaits it"},
+	AllUnlined:        {rank: 4, bills: "bill nothing", because: "the usage isn't covered by a paid subscription"},
 }
 
 // Worse reports whether a case promises less than another.
@@ -68,7 +68,7 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	if i := slices.IndexFunc(all, Prospect.Unbilled); i >= 0 {
 		whole, part, why := AllUnsubscribed, SomeUnsubscribed, ""
 		if p := all[i]; p.Unsubscribed {
-			why = p.Ending() + ", and weir knows of no later one."
+			why = p.Ending() + ", and weir knows of nothing that replaces it."
 			if p.Removed {
 				whole, part = AllUnlined, SomeUnlined
 			}
@@ -79,16 +79,16 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 			return whole, "No. " + why
 		}
 		if !slices.ContainsFunc(all, finalized) { // else there is more to do
-			return part, "Not for all. " + why
+			return part, "Not all of it. " + why
 		}
 	}
 	first := slices.MinFunc(all, func(a, b Prospect) int { return a.Closes.Compare(b.Closes) })
 	if i := slices.IndexFunc(all, finalized); i >= 0 {
 		first = all[i]
 	}
-	at := moment(first.Closes)
+	at := units.Time(first.Closes)
 	remedy, carries := remedyFor(all, now)
-	const guess = "weir doesn't know the billing period. If that is a month,"
+	const guess = "weir doesn't know the billing period. If periods are months,"
 	cut := slices.IndexFunc(all, func(p Prospect) bool { return !p.Cut.IsZero() })
 	gap := slices.IndexFunc(all, func(p Prospect) bool { return p.Gap != nil && p.Ended.IsZero() })
 	unseen := slices.IndexFunc(all, Prospect.Unseen)
@@ -104,7 +104,7 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 		}
 		return late, fmt.Sprintf("No. Its invoice closed at %s. %s", at, remedy)
 	case first.Finalized:
-		return SomeLate, fmt.Sprintf("Not for all. An invoice closed at %s without its part. %s", at, remedy)
+		return SomeLate, fmt.Sprintf("Not all of it. Some of the usage belongs on an invoice that closed at %s. %s", at, remedy)
 	case gap >= 0:
 		return MaybeUnlined, fmt.Sprintf("Probably not: customer %s %s.", all[gap].Customer, all[gap].Gap.Why())
 	case changed >= 0:
@@ -112,21 +112,24 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 		if all[changed].Dropped() {
 			verdict = "Probably not."
 		}
-		return MaybeDropped, fmt.Sprintf("%s %s Once it is sent, weir invoices%s shows whether an invoice lacks it.",
+		return MaybeDropped, fmt.Sprintf("%s %s Once the usage is sent, weir invoices%s shows whether it is missing from "+
+			"an invoice.",
 			verdict, all[changed].WhyChanged(), onlyCustomer(all))
 	case ended >= 0:
 		return MaybeUninvoiced, "Unknown. " + all[ended].WhyUninvoiced()
 	case left <= 0 && first.Known:
-		return MaybeLate, fmt.Sprintf("Maybe not. An invoice was to close at %s, and may lack it. %s", at, remedy)
+		return MaybeLate, fmt.Sprintf("Maybe not. The invoice was due to close at %s, so the usage may come too late for it. %s",
+			at, remedy)
 	case left <= 0:
 		return MaybeLate, fmt.Sprintf("Unknown: %s an invoice closed at %s. %s", guess, at, remedy)
 	case shortened >= 0:
-		return MaybeLate, fmt.Sprintf("Unknown: a short period of %s ended at %s. If its billing cycle was reset then, the invoice "+
-			"is final already, and otherwise it closes at %s. weir invoices%s reads it now.",
-			all[shortened].Customer, moment(all[shortened].Shortened), moment(all[shortened].Closes), onlyCustomer(all))
+		return MaybeLate, fmt.Sprintf("Unknown: a short billing period of %s ended at %s. If the billing cycle was reset "+
+			"then, the invoice is final already. Otherwise it closes at %s. Run weir invoices%s to check now.",
+			all[shortened].Customer, units.Time(all[shortened].Shortened), units.Time(all[shortened].Closes), onlyCustomer(all))
 	case cut >= 0:
-		return MaybeUnsubscribed, fmt.Sprintf("Unknown: the period of %s ended early, at %s, and weir knows of no later one.",
-			all[cut].Customer, moment(all[cut].Cut))
+		return MaybeUnsubscribed, fmt.Sprintf("Unknown: the billing period of %s ended early, at %s, and weir knows of no "+
+			"later period.",
+			all[cut].Customer, units.Time(all[cut].Cut))
 	case unseen >= 0:
 		return MaybeUnlined, fmt.Sprintf("Unknown: weir has seen no subscription of %s yet. With monthly periods, the first "+
 			"invoice closes at %s, in %s.", cmp.Or(all[unseen].Customer, "the customer"), at, units.Age(left))
@@ -141,8 +144,6 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 	}
 }
 
-func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }
-
 // remedyFor says what becomes of usage that has missed its invoice, and whether a later one may bill it. The commands can
 // be repeated.
 func remedyFor(all []Prospect, now time.Time) (remedy string, carries bool) {
@@ -155,12 +156,14 @@ func remedyFor(all []Prospect, now time.Time) (remedy string, carries bool) {
 	}
 	switch {
 	case carries:
-		remedy = "Once it is sent, weir invoices%[1]s finds it, and weir invoices carry%[1]s bills it on a later invoice, " +
-			"unless carry_forward has done so."
+		remedy = "Once the usage is sent, run weir invoices%[1]s to detect it as late. Then weir invoices carry%[1]s " +
+			"bills it on a later invoice, unless the setting carry_forward has already done so."
 	case writtenOff:
-		remedy = "Its line is written off. Once it is sent, weir invoices%s shows any rest."
+		remedy = "The usage that this invoice lacks was written off. After sending, weir invoices%s shows any difference " +
+			"that remains."
 	default:
-		remedy = "Once it is sent, weir invoices%s finds it, but weir knows of no later invoice that could bill it."
+		remedy = "Once the usage is sent, weir invoices%s reports it as late, but weir knows of no later invoice that " +
+			"could bill it."
 	}
 	return fmt.Sprintf(remedy, onlyCustomer(all)), carries
 }

@@ -112,9 +112,11 @@ func findSignUps(ctx context.Context, db machine.DB, found *problem.Found) error
 	}
 	if named != nil {
 		found.Add(notSubscribed,
-			"If the sign-up is under way, nothing. Otherwise subscribe the customer, and backdate that to bill this usage. "+
-				"A later check makes this a ticket, once the usage is an hour old, or a day with `paying = true`.",
-			"weir knows of no invoice for some usage, since it has found no subscription yet: %s.", strings.Join(named, ", "))
+			"If the customer is just signing up, do nothing. Otherwise create a subscription, and backdate it so that it "+
+				"bills this usage. This note becomes a ticket once the usage is an hour old, or a day old for a tenant with "+
+				"`paying = true`.",
+			"This usage is on no invoice so far, because weir has found no subscription for its customer yet: %s.",
+			strings.Join(named, ", "))
 	}
 	return err
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/closing"
 	"github.com/weir-relay/weir/internal/billing/periods"
 	"github.com/weir-relay/weir/internal/billing/settle"
@@ -170,7 +171,7 @@ func (g *Gap) Why() string {
 	if !g.Lasts {
 		return unlined[g.Cause] + " at that time"
 	}
-	return fmt.Sprintf("%s at %s, and weir knows of no change since", unlined[g.Cause], moment(g.Until))
+	return fmt.Sprintf("%s at %s, and weir knows of no change since", unlined[g.Cause], units.Time(g.Until))
 }
 
 // Unseen reports whether nothing shows yet that the customer gets invoices at all.

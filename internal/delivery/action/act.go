@@ -76,7 +76,7 @@ SELECT id, at, coalesce(token, ''), action, selection, looked_by, actor, reason,
 // Acts returns the acts that f selects, newest first.
 func Acts(ctx context.Context, db machine.DB, f ActFilter) ([]*Act, error) {
 	rows, err := db.Query(ctx, actsSQL, f.ID, f.Token, f.Actor, f.Item, f.Before, f.Limit)
-	acts, err := fetch.Collect(fetch.Of("read acts", rows, err), pgx.RowToAddrOfStructByPos[Act])
+	acts, err := fetch.Collect(fetch.Of("read the audit log", rows, err), pgx.RowToAddrOfStructByPos[Act])
 	for _, a := range acts {
 		a.count()
 	}
@@ -103,7 +103,7 @@ func EnterAct(ctx context.Context, tx pgx.Tx, a Act) (*Act, error) {
 		_, err = tx.Exec(ctx, `SELECT set_config('weir.act', $1::bigint::text, true)`, a.ID)
 	}
 	if err != nil {
-		return nil, fetch.Wrap("record the act", err)
+		return nil, fetch.Wrap("record the action", err)
 	}
 	found, err := Acts(ctx, tx, ActFilter{ID: a.ID})
 	if err != nil {
@@ -130,7 +130,7 @@ func (a *Act) Save(ctx context.Context, tx pgx.Tx) error {
 	if err == nil {
 		err = tx.QueryRow(ctx, saveActSQL, a.ID, string(text), a.Left, a.Acknowledgement, whole).Scan(&a.FinishedAt)
 	}
-	return fetch.Wrap("record the act", err)
+	return fetch.Wrap("record the action", err)
 }
 
 // MoveShown is TakeShown, and calls move for the items that are as they were shown. move returns the ids that it changed.
