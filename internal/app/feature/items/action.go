@@ -34,9 +34,9 @@ The preview lists the items and prints a token. --yes --token sends exactly thes
 			Long: `Hold back pending items until you run weir release. They are quarantined with the reason
 held. Items that a relay is sending at the moment are listed, but stay as they are.
 
-With no other filter than --tenant and --lane, the hold stands: the tenant's later items are
-held too. --lane alone holds only what is pending, and later items overtake that. To stop a
-lane and keep its order, use weir pause.
+With no other filter than --tenant and --lane, the tenant's later items are held too, until you
+release it: this is a standing hold. --lane alone holds only the items that are pending now, and
+later items overtake them. To stop a lane and keep its order, use weir pause.
 
 The preview lists the items and prints a token. --yes --token holds these back, except those
 that were sent in the meantime.`,
@@ -46,10 +46,11 @@ that were sent in the meantime.`,
 		actionCommand(admin.Release, &kit.Command{
 			Short: "Items on hold: send what weir hold has held back",
 			Long: `Send the items that weir hold has held back: all of them, or those that you name or filter.
-With no other filter than --tenant and --lane, their standing holds end.
+If you filter only by --tenant and --lane, those tenants' standing holds end too, so their future
+items are no longer held.
 
 The preview lists the items and the standing holds, and prints a token. --yes --token sends
-these items, and those that the ending holds have held since.`,
+these items, and any that those holds have caught since the preview.`,
 			Example: `  weir release
   weir release --yes --token 7F3K-9QXM --reason "t_42 agrees"`,
 		}),
@@ -131,7 +132,8 @@ func (s *selection) check(a *kit.App) error {
 	case len(names) > 0 && narrowed:
 		return action.Inputf("%s: use either ids or filters, not both", s.act.Name)
 	case a.Action.Given == "" && s.filter.Reasons == nil && len(names) == 0 && strings.Contains(reason, "_") && slices.Contains(admin.Codes(), reason):
-		return action.Inputf("--reason says why you act, and selects nothing: use --reason-code")
+		return action.Inputf("--reason is your note for the audit log, and selects no items: to select by reason, use " +
+			"--reason-code")
 	case s.filter.Limit < 0:
 		return action.Inputf("--limit %d: must not be negative", s.filter.Limit)
 	}

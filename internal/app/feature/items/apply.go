@@ -88,7 +88,7 @@ func printApplied(w kit.Text, done *admin.Applied) {
 		printNewest(w, done)
 	}
 	if len(done.Standing) > 0 {
-		state := "The hold stands until you run weir release"
+		state := "Later items are held too, until you run weir release"
 		if done.Action == admin.Release.Name {
 			state = "The standing hold has ended"
 		}
@@ -97,7 +97,8 @@ func printApplied(w kit.Text, done *admin.Applied) {
 		}
 		fmt.Fprintln(w, state+".")
 		if done.Producers > 0 {
-			w.Say("%s still open may commit held items: run weir release again later.", units.Plural(done.Producers, "transaction"))
+			w.Say("Held items may still come from %s that began before the release. Run weir release again later.",
+				units.Plural(done.Producers, "transaction"))
 		}
 	}
 	printLeft(w, done.Act, mostShown)
@@ -107,10 +108,12 @@ func printApplied(w kit.Text, done *admin.Applied) {
 // printNewest says what a replay has done so that each key ends at its newest message.
 func printNewest(w kit.Text, done *admin.Applied) {
 	if done.Besides > 0 {
-		w.Say("So that each key ends at its newest message, weir also sends %s again.", units.Plural(done.Besides, "newer message"))
+		w.Say("weir also sends %s again, so that the newest message of each ordering key arrives last.",
+			units.Plural(done.Besides, "newer message"))
 	}
 	if done.Producers > 0 {
-		w.Say("WARNING: %s still open may commit newer messages, which would arrive before the copies. "+
-			"Repeat this command afterwards: it only sends those again.", units.Plural(done.Producers, "transaction"))
+		w.Say("WARNING: %s still open may commit newer messages, which would arrive before the replayed copies. "+
+			"Repeat this command afterwards. It then sends only those newer messages again.",
+			units.Plural(done.Producers, "transaction"))
 	}
 }

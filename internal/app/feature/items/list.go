@@ -31,9 +31,9 @@ func listCommand() *kit.Command {
 
 To find an outbox row, also a delivered one, use --subject, --subject-contains or --order-key, or
 --payload-has if your id is only in the payload. In a large table, add --since and --until: the
-search then reads only the items of that time. Items have only the sums of raw usage: weir explain
-finds one of its events by the event_id.
-weir show has an item's attempts, and what the destination has answered.
+search then reads only the items of that time. Raw usage is listed only as sums. To find one
+raw event, run weir explain with its event_id.
+weir show prints an item's attempts, and what the destination has answered.
 
 --json prints one page, with a line for each item. --format exports all pages.
 
@@ -82,8 +82,9 @@ prints a line for each new or changed item. Changes that don't last until the ne
 		},
 	}
 	c.StringSliceVar(&states, "state", nil, "only items in these `states`, separated by commas")
-	c.BoolVar(&f.Attention, "attention", false, "only items that wait for a person")
-	c.BoolVar(&f.InDoubt, "in-doubt", false, "only accepted items that the destination may have from before a failover, with other content")
+	c.BoolVar(&f.Attention, "attention", false, "only items in the dead-letter queue, which wait for your decision")
+	c.BoolVar(&f.InDoubt, "in-doubt", false, "only accepted items that the destination may have ignored as duplicates "+
+		"after a failover")
 	c.BoolVar(&f.Expired, "expired", false, "only items whose lease has expired, which a relay will take over")
 	c.BoolVar(&f.Abandoned, "include-abandoned", false, "also list abandoned items")
 	filterFlags(c, &f)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/kit"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/delivery/inspect"
 	"github.com/weir-relay/weir/machine"
@@ -38,7 +39,7 @@ func watchItems(ctx context.Context, a *kit.App, f inspect.Filter, format string
 				}
 			}
 		case a.Terminal:
-			a.Stdout.Say("\x1b[H\x1b[2JAs of %s UTC. Ctrl-C ends it.\n", time.Now().UTC().Format(time.TimeOnly))
+			a.Stdout.Say("\x1b[H\x1b[2JAs of %s. Ctrl-C ends it.\n", units.Time(time.Now()))
 			printPage(ctx, a, page, f)
 		case first:
 			printPage(ctx, a, page, f)

@@ -75,7 +75,8 @@ func mend(ctx context.Context, a *kit.App) error {
 	case m.Performed:
 		w.Say("Added the delivery rows of %s, removed %s without an item.", unstaged, orphaned)
 	default:
-		a.Offer(w, "Found %s without a delivery row, never sent, and %s without an item. Nothing was changed. To fix them:",
+		a.Offer(w, "Found %s without a delivery row, and %s without an item. An item without that row is never sent. "+
+			"Nothing was changed. To fix them:",
 			unstaged, orphaned)
 	}
 	return nil

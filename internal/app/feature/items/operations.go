@@ -21,7 +21,8 @@ func operationsCommand() *kit.Command {
 		Use:   "operations [NUMBER]",
 		Short: "List who did what to items, hours and usage, and why",
 		Long: `List the actions that people have confirmed, in a shell or in the console, newest first. An action
-that has billed or given up usage shows how much and whose, and counts its rows, windows or lines.
+that has billed or given up usage shows the amount and the tenants. Its counts are then of rows,
+windows or invoice lines, instead of items.
 
 With a NUMBER, show that operation and the items that it skipped. To list the items that it
 changed, run weir list --operation NUMBER.`,

@@ -90,7 +90,8 @@ func (c *site) previewRequest(r *http.Request) (q admin.Request, err error) {
 func (c *site) previewing(r *http.Request) (*web.View, error) {
 	j := c.Jobs.Find("preview " + r.PathValue("name"))
 	if j == nil {
-		return nil, web.NotFound("This console isn't making that preview: it was restarted, or another one has taken your request. Nothing has changed; ask for it again.")
+		return nil, web.NotFound("This console isn't making that preview: it was restarted, or another console got your " +
+			"request. Nothing has changed. Ask for the preview again.")
 	}
 	var p struct {
 		Read int64

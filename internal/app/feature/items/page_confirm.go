@@ -51,7 +51,8 @@ func (c *site) confirm(w http.ResponseWriter, r *http.Request) error {
 		return refuse(http.StatusConflict)
 	}
 	if err != nil {
-		return web.NotDone("The act has failed. What it has done is in the record, and confirming it again is safe.", err)
+		return web.NotDone("The action has failed. The page Record shows what it has done so far, and confirming it "+
+			"again is safe.", err)
 	}
 	return c.toOperation(w, r)
 }
@@ -71,11 +72,12 @@ func (c *site) perform(ctx context.Context, p *admin.Preview, yes admin.Confirma
 			err = c.Act.EndAtNewest(ctx, done)
 		}
 		if err == nil && done.Producers > 0 {
-			c.Log.Warn("transactions that were open during an act may commit items that it has missed",
-				"action", p.Action, "operation", done.ID, "hint", "repeat it when they have ended")
+			c.Log.Warn("transactions that were open during an action may commit items that the action has missed",
+				"action", p.Action, "operation", done.ID, "hint", "repeat the action when those transactions have ended")
 		}
 		if err != nil {
-			c.Log.Warn("an act of the console isn't finished", "action", p.Action, "user", yes.By.Actor, "error", err)
+			c.Log.Warn("an action that was confirmed in the console has stopped before it finished",
+				"action", p.Action, "user", yes.By.Actor, "error", err)
 			return nil, err
 		}
 		c.Log.Info("acted in the console", "action", p.Action, "user", yes.By.Actor, "operation", done.ID, "done", done.Done, "left", done.Left)
@@ -98,7 +100,7 @@ func (c *site) perform(ctx context.Context, p *admin.Preview, yes admin.Confirma
 func (c *site) stopAct(w http.ResponseWriter, r *http.Request) error {
 	j := c.Jobs.Find("act " + r.PathValue("token"))
 	if j == nil {
-		return web.NotFound("This console isn't running that act, so it hasn't stopped it. Go back, and look again.")
+		return web.NotFound("This console isn't running that action, so it couldn't stop it. Go back, and reload the page.")
 	}
 	j.Stop()
 	<-j.Done

@@ -120,7 +120,7 @@ func (p *itemPage) Title() string {
 		says = "was accepted by the provider, but may get on no invoice."
 	}
 	if p.Replaced {
-		says = "is replaced: another item stands for it."
+		says = "was replaced by another item."
 	} else if p.AbandonedAt != nil {
 		says = "is abandoned: weir will never send it."
 	} else if p.Earlier != 0 {

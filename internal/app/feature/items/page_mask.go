@@ -16,7 +16,8 @@ import (
 )
 
 // errMasked is returned for what would show, or let somebody guess, a value that their role may not see.
-var errMasked = web.Forbidden("Searching and exporting payloads or errors needs the role operate.", "http.console.redact hides a part of them from the role read.")
+var errMasked = web.Forbidden("Searching and exporting payloads or errors needs the role operate.",
+	"http.console.redact hides some of their values from the role read.")
 
 // filter reads a filter that the request's user may use.
 func (c *site) filter(r *http.Request, query url.Values) (inspect.Filter, error) {

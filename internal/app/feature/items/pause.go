@@ -30,7 +30,7 @@ func pauseCommand() *kit.Command {
 		Use:   "pause LANE",
 		Short: "Stop sending a lane's items until you resume it",
 		Long: `All relays stop sending the lane's items, also after a restart. Your application goes on
-enqueuing. The items wait in their order, and use no attempts.
+enqueuing. The items keep their order while they wait, and use up none of their attempts.
 
 Items that a relay has already claimed are still sent. The command waits up to 10 seconds for
 them, and says whether any are left. weir status shows who has paused a lane, and why.
@@ -283,11 +283,12 @@ func (s *laneSwitch) printState(w kit.Text, l *laneState, done bool) {
 		w.Say("Items in flight may still reach the destination. Repeat this command to see when none is left.")
 	}
 	if settings := l.db.Settings.Lanes[s.Lane]; settings != nil && l.FirstAttempt != nil {
-		w.Say("Resume it before %s. After that, items that were already tried pass their horizon, and need a person.",
+		w.Say("Resume it before %s. After that, items that were already tried are past their deduplication window. "+
+			"They become uncertain, and you must decide whether to send them again.",
 			l.FirstAttempt.Add(settings.Horizon))
 	}
 	if l.purpose.CarriesUsage() {
-		w.Say("The lane carries usage. Resume it before an invoice closes, or that invoice lacks the usage that waits.")
+		w.Say("The lane carries usage. Resume it before an invoice closes, or the waiting usage misses that invoice.")
 		if l.guessed && !l.Closes.IsZero() {
 			w.Say("If billing periods are months, the next invoice closes at %s, in %s.", l.Closes, units.Age(time.Until(l.Closes)))
 		} else if !l.Closes.IsZero() {

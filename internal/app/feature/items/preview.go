@@ -33,7 +33,8 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 			w.Say("A filter selects pending items only with --state pending.")
 		}
 		if p.Action == admin.Resend.Name {
-			w.Say("As no change is given, only rejected items count. weir requeue sends quarantined ones unchanged.")
+			w.Say("Without a change such as --payload, replace takes only rejected items. " +
+				"To send quarantined items unchanged, use weir requeue.")
 		}
 		if p.Action == admin.Retry.Name {
 			w.Say("retry takes only pending items. weir queue shows those that need another command.")
@@ -195,9 +196,11 @@ func printFindings(a *kit.App, w kit.Text, f *admin.Preview) {
 			units.Count(as[machine.Accepted]), units.Count(as[machine.Pending]), units.Count(as[machine.Rejected])))
 	}
 	if undecided := as[machine.None]; undecided > 0 && !billed {
-		w.Say("No sums can resolve %s. Look at what has arrived, then use --as.", units.Plural(undecided, "item"))
+		w.Say("weir can't check %s against a provider's sums. Look at the destination to see what has arrived, then run weir "+
+			"recover with --as.", units.Plural(undecided, "item"))
 	} else if undecided > 0 {
-		w.Say("%s's sums can't resolve %s yet. WHY says when to try again, or what to look for.", provider, units.Plural(undecided, "item"))
+		w.Say("%s's sums don't show yet what became of %s. The column WHY says when to try again, or what to look for.",
+			provider, units.Plural(undecided, "item"))
 	}
 	if f.Skipped > 0 {
 		w.Say("Skipped %s to %s: resolve these items and run it again, or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)

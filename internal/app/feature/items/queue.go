@@ -22,8 +22,8 @@ func queueCommand() *kit.Command {
 		Long: `Count the items that wait for a person, by reason. For each reason, say how to fix it, and
 print the command that previews the next step. weir list --attention lists the items.
 
-Add up the usage that isn't billed until somebody acts, by meter, reason and tenant. The text names
-the 50 largest tenants of each reason, and --json all. No relay has to run.
+Also add up the usage that isn't billed until somebody acts, by meter, reason and tenant. The text
+names the 50 largest tenants of each reason, and --json names all. This works without a relay.
 
 With several databases, it shows all, unless --database picks one.`,
 		Example: `  weir queue`,
@@ -63,7 +63,7 @@ func printQueue(w kit.Text, q *admin.Todo, tableNotes []string, now time.Time) {
 		waiting = append(waiting, usage.Words())
 	}
 	if len(waiting) > 0 {
-		w.Say("Waiting for a person: %s.", strings.Join(waiting, ", and "))
+		w.Say("Waiting for you to act: %s.", strings.Join(waiting, ", and "))
 	} else if len(tableNotes) == 0 {
 		w.Say("No item needs you.%s", elsewhere(q.Others))
 	}
@@ -125,10 +125,10 @@ func printMisaddressed(w kit.Text, all []admin.Misaddressed) {
 	for _, m := range all {
 		hint := ""
 		if m.Successor == "" {
-			hint = " Write the right id for …."
+			hint = " In the command, replace … with the right customer id."
 		}
 		if m.Successor == "" && len(m.Tenants) > 1 {
-			hint += " Add --tenant unless all have the same customer."
+			hint += " If the tenants belong to different customers, run it for each with --tenant."
 		}
 		w.Say("  %s has %s.%s\n  %s", m.Customer, m.Words(), hint, m.Command())
 	}

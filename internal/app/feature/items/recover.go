@@ -19,8 +19,8 @@ func recoverCommand() *kit.Command {
 		Short: "Uncertain items: find out or decide whether they have arrived",
 		Long: `Resolve uncertain items: those that the destination may or may not have received.
 
-For messages, look at what has arrived, and use --as. To send one again takes --as pending, and
---may-arrive-twice when you confirm.
+For messages, check at the destination what has arrived, and use --as. To send a message again,
+use --as pending, and add --may-arrive-twice when you confirm.
 
 Without --as, recover asks a billing provider for its sum of the hour of each item. If
 the sum includes all uncertain items of that hour, they are accepted. If it includes none, they

@@ -29,19 +29,20 @@ func replaceCommand() *kit.Command {
 replace abandons it and enqueues a new one, in the old order. The new subject_ref is the old one
 with ~ and the old id appended. Each item's history links the old and the new.
 
-Without a change, it takes rejected items. With one, it takes quarantined items, and rejected ones
-by id or with --state rejected: all in one transaction, or none. --payload changes keys of the
-payload; null removes a key. Or edit the output of weir list --json, and pass it to --from.
+If you give no change, replace copies rejected items as they are. If you give a change, it takes
+quarantined items, and also rejected ones that you select by id or with --state rejected. It then
+replaces all of them in one transaction. --payload changes keys of the payload, and null removes
+a key. Or edit the output of weir list --json, and pass it to --from.
 
-A replacement has a new identifier. So it needs --may-arrive-twice if the old item may have arrived,
-also from another copy of the database, or if a later item looks like a repeat of rejected
-usage. Usage that is written off isn't sent.
+A replacement has a new identifier, so the destination can't recognise it as a duplicate. You must
+add --may-arrive-twice if the old item may have arrived, even from another copy of the database,
+or if a later item seems to repeat the rejected usage. Usage that is written off isn't sent.
 
 Uncertain items may have arrived, so replace leaves them to weir recover. In a lane of messages,
 the preview names them, and the command that sends them again.
 
-The preview lists the new items, counts the later items of their keys that would arrive first,
-and prints a token. --yes --token enqueues exactly these.`,
+The preview lists the new items, counts the later items of the same ordering keys that would
+arrive before them, and prints a token. --yes --token enqueues exactly these.`,
 		Example: `  weir replace --lane events --reason-code http_400
   weir replace 4711 --payload '{"timestamp": "2026-03-01T12:00:00Z"}'
   weir replace --tenant t_42 --reason-code no_customer --payload '{"customer": "cus_42"}'

@@ -8,11 +8,11 @@ import (
 func retryCommand() *kit.Command {
 	return actionCommand(admin.Retry, &kit.Command{
 		Short: "Pending items: try them now, instead of at their next attempt",
-		Long: `Try pending items now, after you have fixed what made them fail: one item, those of a key, or
-those of a lane. The lane's relays also stop waiting for the destination, even after a
-Retry-After. The order stays, and so does a pause by weir pause.
+		Long: `Try pending items now, after you have fixed what made them fail: one item, the items of an
+order_key, or those of a lane. Relays also try the lane again at once, even if the destination
+has sent a Retry-After. The items keep their order, and a lane that you have paused stays paused.
 
-A filter selects the items that have failed. Those behind them follow by themselves.
+A filter selects the items that have failed. The items that wait behind them are then sent too.
 
 Items in other states have other commands:
 
