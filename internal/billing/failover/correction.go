@@ -38,8 +38,9 @@ SELECT count(DISTINCT (customer, meter)), coalesce(min(hour), now()), coalesce(m
   FROM waiting`
 
 // leftToPerson is the advice for the hours that relays don't correct.
-const leftToPerson = "Relays don't correct %s, and `weir reconcile list` says why. Wait a day if the invoice can, since " +
-	"the provider may count late. If it then still has less, run `weir reconcile --bill-shortfalls`."
+const leftToPerson = "For %s of usage, the provider's sum differs from weir's, and relays won't correct the difference. " +
+	"`weir reconcile list` says why. The provider may count usage late, so wait a day if the invoice isn't due before then. " +
+	"If the provider's sum is then still too low, run `weir reconcile --bill-shortfalls`."
 
 // requestsToCorrect is about how many requests of the rounds pass for each customer and meter in doubt: its two
 // comparisons, and as many for error reports and the other hours of the lost time.
@@ -91,17 +92,19 @@ func (in Inspector) relaysForecast(ctx context.Context, lane string, u uncorrect
 	}
 	comparable := u.to.Add(settings.Grace + time.Minute) // the hour's last item follows its end
 	command := fmt.Sprintf("run `weir reconcile --apply --lane %s --from %s --to %s --max-requests %d` twice, %s apart",
-		sanitize.Argument(lane), inUTC(u.from), inUTC(u.to), max(100, requests), units.Duration(settings.Interval))
+		sanitize.Argument(lane), units.Time(u.from), units.Time(u.to), max(100, requests), units.Duration(settings.Interval))
 	if comparable.After(u.now) {
-		command += ", from " + inUTC(comparable) + " on"
+		command += ", but not before " + units.Time(comparable)
 	}
 	const month = 30 * 24
 	hours := float64(requests) / perHour
 	if hours > month {
-		return "The read allowance doesn't let relays correct these bills within a month, so " + command + ".", false, nil
+		return "Relays would need over a month to correct these bills, because `reconcile.read_allowance` " +
+			"limits their requests to the provider. So " + command + ".", false, nil
 	}
 	// A round begins within one interval, and the hour is due again in the second round after it.
 	done := ledger.Later(comparable, u.now).Add(3*settings.Interval + time.Duration(hours*float64(time.Hour)))
-	return fmt.Sprintf("Relays compare the provider's sums, and correct the bills by about %s. To do it sooner, %s.",
-		inUTC(done.Truncate(time.Minute).Add(time.Minute)), command), done.Sub(u.now) < doubtTakes, nil
+	return fmt.Sprintf("Relays will compare the provider's sums with weir's, and correct the bills by about %s. "+
+		"To correct them sooner, %s.",
+		units.Time(done.Truncate(time.Minute).Add(time.Minute)), command), done.Sub(u.now) < doubtTakes, nil
 }

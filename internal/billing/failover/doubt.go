@@ -53,10 +53,12 @@ func (in Inspector) itemsInDoubt(ctx context.Context, cases *problem.Found, lane
 		if d.Items > int64(len(d.First)) {
 			ids += ", …"
 		}
-		fix := "compare them with what has arrived (weir list --in-doubt --json), correct that, then run weir recover --as confirmed --lane " + d.Lane
+		fix := "list the items with weir list --in-doubt --json, and correct any whose content differs at the destination. " +
+			"Then run weir recover --as confirmed --lane " + d.Lane
 		severity := problem.Ticket
 		if !in.lacksSums(d.Lane, relays) {
-			fix = "relays, or weir reconcile --apply, compare them with the provider's sums; if there are none, " + fix
+			fix = "relays check these items against the provider's sums, and so does weir reconcile --apply. " +
+				"If the provider reports no sums, " + fix
 			forecast, byRelays, failure := in.correctionForecast(ctx, d.Lane)
 			young, unread := fetch.Value[bool](ctx, in.DB, "read the age of items in doubt", youngDoubtSQL, d.First, doubtTakes.Seconds())
 			err = errors.Join(err, failure, unread)
@@ -68,7 +70,9 @@ func (in Inspector) itemsInDoubt(ctx context.Context, cases *problem.Found, lane
 			}
 			fix = cmp.Or(forecast, fix)
 		}
-		found := cases.Add(InDoubt, fix, "lane %s has %s in doubt (%s): the destination may have the same identifiers from before a failover, with other content", d.Lane, items, ids)
+		found := cases.Add(InDoubt, fix, "lane %s has %s in doubt (%s). Before a failover, "+
+			"the destination may have received other content under the same identifiers (idempotency keys). If so, "+
+			"it has ignored the new content as a repeat", d.Lane, items, ids)
 		found.Set(severity)
 	}
 	return err

@@ -3,7 +3,6 @@ package failover
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/base/units"
@@ -26,7 +25,8 @@ func (in Inspector) checkHomeName(ctx context.Context, cases *problem.Found) err
 	unnamed, err := home.BillsUnnamed(ctx, in.DB, billing)
 	if unnamed {
 		cases.Add(delivery.Unnamed, home.NameAdvice,
-			"this database bills customers and has no `home`, so a relay on a snapshot of it could bill them again")
+			"this database bills customers, but the setting `home` is missing. weir needs that name to tell the database from "+
+				"a snapshot, so a relay that runs on a snapshot could bill the customers again")
 	}
 	return err
 }
@@ -41,13 +41,14 @@ func (in Inspector) checkSlots(ctx context.Context, cases *problem.Found) error 
 
 // ForgottenText describes a slot that nobody reads.
 func ForgottenText(s checkpoint.ForgottenSlot) string {
-	by := "by its name, a relay created it"
+	by := "Its name suggests that a weir relay created it"
 	if s.Known {
-		by = "a relay has used it"
+		by = "A weir relay used it earlier"
 	}
 	since := ""
 	if s.InactiveSince != nil {
-		since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
+		since = " since " + units.Time(*s.InactiveSince)
 	}
-	return fmt.Sprintf("nobody reads slot %s%s, and the server keeps %s of WAL for it; %s", s.Name, since, units.Bytes(s.RetainedBytes), by)
+	return fmt.Sprintf("nobody reads slot %s%s, and the server keeps %s of WAL for it. %s",
+		s.Name, since, units.Bytes(s.RetainedBytes), by)
 }

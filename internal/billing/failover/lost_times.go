@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/internal/delivery/lostcommits"
@@ -33,7 +34,7 @@ func (in Inspector) lostTimes(ctx context.Context, cases *problem.Found, lanes p
 	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
 	namesSlot := in.Streams
 	for _, lost := range recent {
-		text := lost.condition() + ", items may have been sent that this database doesn't know"
+		text := lost.condition() + ", weir may have sent items of which this database has no record"
 		fix := lost.advice(lanes)
 		if namesSlot && lost.mayBeFailover() { // relays see only the primary, so they can neither find that slot nor drop it
 			text += ". The " + in.formerSlot()
@@ -51,8 +52,9 @@ func (in Inspector) lostTimes(ctx context.Context, cases *problem.Found, lanes p
 	}
 	switched, err := fetch.Value[*time.Time](ctx, in.DB, "read the latest switchover", switchedSQL, lostcommits.LostTimeNotice.Seconds())
 	if switched != nil {
-		cases.Add(delivery.FormerPrimary, in.dropFormerSlot(), "a standby became the primary at %s, and knows of all that was sent. The %s",
-			inUTC(*switched), in.formerSlot()).Since = switched
+		cases.Add(delivery.FormerPrimary, in.dropFormerSlot(),
+			"a standby became the primary at %s, and has a record of every item that weir has sent. The %s",
+			units.Time(*switched), in.formerSlot()).Since = switched
 	}
 	return err
 }
@@ -61,7 +63,7 @@ const switchedSQL = `
 SELECT max(since) FROM weir.home WHERE adopted_as = '` + string(home.Failover) + `' AND since > now() - $1::float8 * interval '1 second'`
 
 func (in Inspector) formerSlot() string {
-	return "former primary may still have the slot `" + in.Slot + "`, and keep all WAL for it"
+	return "former primary may still have the replication slot `" + in.Slot + "`, whose WAL can fill that server's disk"
 }
 
 func (in Inspector) dropFormerSlot() string {
@@ -73,29 +75,30 @@ func (l lostTime) mayBeFailover() bool { return l.Cause == home.Failover || l.Ca
 // condition returns the first half of the warning.
 func (l lostTime) condition() string {
 	if l.Cause == home.Failover {
-		return fmt.Sprintf("a standby became the primary between %s and %s. If commits were lost then", inUTC(l.From), inUTC(l.To))
+		return fmt.Sprintf("a standby became the primary between %s and %s. If commits were lost then",
+			units.Time(l.From), units.Time(l.To))
 	}
-	return fmt.Sprintf("if commits were lost between %s and %s", inUTC(l.From), inUTC(l.To))
+	return fmt.Sprintf("if a failover, restore or upgrade lost commits between %s and %s", units.Time(l.From), units.Time(l.To))
 }
 
 // advice says what to check, and when the warning ends.
 func (l lostTime) advice(lanes purpose.Lanes) string {
 	var sentences []string
 	if l.mayBeFailover() {
-		sentences = append(sentences, "No commit is lost in a planned switchover, or if the standby was synchronous; not all relays could confirm that.")
+		sentences = append(sentences, "A planned switchover loses no commits, nor does a failover to a synchronous standby. "+
+			"But weir couldn't verify that nothing was lost this time.")
 	}
 	sentences = append(sentences,
-		"If commits were lost, compare what the destination received in that time with `weir list`, "+
-			"and check that the destination has the content of each item in `weir list --in-doubt --since "+inUTC(l.From)+"` (docs/operate/failover.md).")
+		"If commits were lost, compare what the destination received in that time with `weir list`. "+
+			"Then check that the destination has the content of each item in "+
+			"`weir list --in-doubt --since "+units.Time(l.From)+"` (see docs/operate/failover.md).")
 	for _, lane := range lanes {
 		if lane.Bills() {
-			sentences = append(sentences, "Relays compare the provider's sums for the hours around then, "+
-				"but they miss late usage of older hours, and customers without other usage.")
+			sentences = append(sentences, "Relays check the provider's sums for the hours around that time. "+
+				"That check can't find a lost item that was for an older hour, or whose customer has no other usage.")
 			break
 		}
 	}
-	sentences = append(sentences, "This notice ends by itself at "+inUTC(l.To.Add(lostcommits.LostTimeNotice))+".")
+	sentences = append(sentences, "This notice ends by itself at "+units.Time(l.To.Add(lostcommits.LostTimeNotice))+".")
 	return strings.Join(sentences, " ")
 }
-
-func inUTC(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -49,19 +49,21 @@ func (in Inspector) awaitingSums(ctx context.Context, cases *problem.Found, o ma
 	rows := fetch.Rows(ctx, in.DB, "read the items that wait for sums", awaitingSQL, o.Lane, grace.Seconds(), in.OpenFrom(ctx)[o.Lane], mostItems, mostSeries)
 	err := rows.One(&now, &since, &closes)
 	p := cases.Add(AwaitingSums,
-		"a running relay asks the provider, and then sends them. After lost commits, or if weir has just sent other usage of their hour, "+
-			"that takes 15 minutes to two hours",
-		"lane %s has %s waiting for the provider's sums, since another copy of this database may have sent them, "+
-			"or another job if they are dated before their table was set up",
+		"wait: a running relay reads the provider's sums, and sends the items if the provider doesn't have them. "+
+			"That takes 15 minutes to two hours if commits were lost, or if weir has just sent other usage for the same hour",
+		"lane %s has %s waiting for the provider's sums, so that no usage is billed twice. "+
+			"Another copy of this database may already have sent that usage. If the usage is dated before weir began to bill "+
+			"its table, another job may have sent it",
 		o.Lane, units.Plural(o.Items, "old item"))
 	switch {
 	case err != nil, since != nil && now.Sub(*since) >= SumsTake:
-		p.Fix += "; if they stay, raise reconcile.read_allowance"
+		p.Fix += ". If the items keep waiting, raise reconcile.read_allowance"
 		p.Set(problem.Warning) // the lane counts as behind by now, which pages
 	case closes != nil && closes.Sub(now) < invoiceNear:
 		p.Set(problem.Page)
 		p.By = closes
-		p.Fix += ". They may miss an invoice: keep it a draft at the provider until they are sent. `weir list --state pending` shows the customers"
+		p.Fix += ". The items may miss an invoice that is about to be finalized, so keep that invoice a draft at the provider " +
+			"until they are sent. `weir list --state pending` shows the customers"
 	}
 	return err
 }
@@ -75,19 +77,24 @@ func (in Inspector) checkOldItems(ctx context.Context, cases *problem.Found) err
 		case machine.CodeAwaitingSums:
 			err = errors.Join(err, in.awaitingSums(ctx, cases, o))
 		case machine.CodeAlreadyCounted:
-			cases.Add(AlreadyCounted, "make sure that only one copy runs, then resolve them by the sums: "+recoverAll,
-				"this database may be a copy, or a `since` covers usage that was reported before: the provider's sums seem to "+
-					"contain %s that lane %s hasn't delivered (%s)", items, o.Lane, o.Example)
+			cases.Add(AlreadyCounted, "make sure that relays run on only one copy of this database. "+
+				"Then let the provider's sums decide which items have arrived: "+recoverAll,
+				"the provider's sums seem to contain %s that lane %s hasn't delivered (%s). weir doesn't send that usage, "+
+					"which would be billed twice. This database may be a copy, or a table's setting `since` may cover usage "+
+					"that another job has already reported", items, o.Lane, o.Example)
 		default:
-			fix := "if weir show says that the provider has more than weir has sent, it may have that usage from before a restore, " +
-				"a failover or a `since`: then run weir recover ID --as accepted, and the rest shows as a drift. Releasing such an item bills it " +
-				"twice. Only if this database has never lost commits or run as a copy, and no other installation or " +
-				"job has reported that usage, release them all: " + recoverAll + " --as pending"
+			fix := "check each item with weir show ID. If that says that the provider has more usage than weir has sent, " +
+				"sending the item may bill it twice. In that case run weir recover ID --as accepted, " +
+				"and weir reports any remaining difference as a drift. " +
+				"Only if this database has never lost commits or run as a copy, and no other installation or " +
+				"job has reported that usage, send all of the items: " + recoverAll + " --as pending"
 			if strings.Contains(o.Example, reconcile.ErrDenied.Error()) {
-				fix = "if the key may read the sums by now, run the following without --as, which decides by them; or, " + fix
+				fix = "if the lane's API key may now read the provider's sums, let the sums decide: " + recoverAll +
+					". Otherwise, " + fix
 			}
 			cases.Add(Unclear, fix,
-				"lane %s holds %s, since the provider's sums couldn't tell whether another copy of this database or another job has billed them (at that time: %s)",
+				"lane %s holds %s back, because another copy of this database or another job may already have billed that "+
+					"usage. weir couldn't tell from the provider's sums (the check found: %s)",
 				o.Lane, items, o.Example)
 		}
 	}

@@ -18,7 +18,8 @@ var ofOldItems = problem.Topic{Check: "old items"}
 // The problems of a database that may have lost commits, or may be a copy.
 var (
 	InDoubt = problem.Bills.Declare(problem.Kind{Code: "doubt.items", Severity: problem.Note,
-		Title: "Items are in doubt", Worsens: "a warning if relays won't correct them, and a ticket after a day or without sums"})
+		Title:   "Items are in doubt after a failover",
+		Worsens: "a warning if relays won't correct the bills, and a ticket after a day or if the destination reports no sums"})
 	LostCommits = problem.Bills.Declare(problem.Kind{Code: "doubt.lost_commits", Severity: problem.Warning,
 		Title: "Commits may have been lost"})
 	Refunded = problem.Bills.Declare(problem.Kind{Code: "doubt.refund", Severity: problem.Warning,

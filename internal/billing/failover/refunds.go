@@ -170,8 +170,9 @@ func (in Inspector) readRowsBack(ctx context.Context, refunds []Refund) (rowsBac
 }
 
 // recordLostRows is safe to follow twice, and also if the rows are back with other times.
-const recordLostRows = "Compare your application's own records of that time with `weir explain`, and record only the rows " +
-	"that weir lacks, with their original times. Record nothing if the application has done so, even with later times."
+const recordLostRows = "Compare your application's own records of that time with `weir explain`. " +
+	"Record only the usage rows that weir lacks, with their original times. If your application has already recorded them " +
+	"again, even with later times, record nothing."
 
 // checkRefunds warns of the hours whose lost usage isn't back. Where weir can't tell, it only leaves a note.
 func (in Inspector) checkRefunds(ctx context.Context, cases *problem.Found) error {
@@ -199,25 +200,30 @@ func (in Inspector) checkRefunds(ctx context.Context, cases *problem.Found) erro
 	if len(unknown) > 0 {
 		r := unknown[0]
 		cases.Add(Refunded,
-			"If the application has recorded its lost usage again, the bills are right, and there is nothing to do. Otherwise record only "+
-				"the rows that `weir explain` lacks, with their original times. `weir reconcile list --resolved` shows the hours.",
-			"after a failover, relays have lowered %s to what this database has, such as the hour %s of %s on meter %s",
-			units.Plural(len(unknown), "hour"), inUTC(time.Unix(r.Hour, 0)), r.Billed, r.Event).Set(problem.Note)
+			"If the application has recorded its lost usage again, the bills are right, and there is nothing to do. "+
+				"Otherwise record only the usage rows that are missing from `weir explain`, with their original times. "+
+				"`weir reconcile list --resolved` shows the affected hours.",
+			"after a failover, the provider had more usage than this database for %s, "+
+				"so relays have taken the excess off the bill. One example is the hour %s of customer %s on meter %s",
+			units.Plural(len(unknown), "hour"), units.Time(time.Unix(r.Hour, 0)), r.Billed, r.Event).Set(problem.Note)
 	}
 	return nil
 }
 
 func warnOfMissing(cases *problem.Found, missing []Refund) {
-	const fix = "Don't enter this amount: it isn't what was lost. " + recordLostRows +
-		" This warning ends when the rows are back, or 7 days after the failover."
+	const fix = recordLostRows + " Don't simply record the amount above, which can differ from what was lost." +
+		" This warning ends when the rows are recorded again, or 7 days after the failover."
 	for _, r := range missing[:min(len(missing), refundsNamed)] {
 		found := cases.Add(Refunded, fix,
-			"usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, which the provider had and this database lacks",
-			r.Lane, r.Amount, r.Billed, r.Event, inUTC(time.Unix(r.Hour, 0)))
+			"usage was probably lost in a failover: lane %s takes back %s from %s on meter %s for the hour %s, "+
+				"because the provider had that usage and this database doesn't. The customer is probably billed too little",
+			r.Lane, r.Amount, r.Billed, r.Event, units.Time(time.Unix(r.Hour, 0)))
 		found.Subject = problem.Subject{Meter: r.Event, Customer: r.Billed}
 	}
 	if more := len(missing) - refundsNamed; more > 0 {
-		cases.Add(Refunded, "`weir reconcile list --resolved` shows all corrected hours, also those whose rows are back. "+recordLostRows,
-			"usage was probably lost in %s too", units.Plural(more, "more hour"))
+		cases.Add(Refunded, "`weir reconcile list --resolved` shows all hours that relays have corrected, "+
+			"including those whose rows were recorded again. "+recordLostRows,
+			"a failover has probably lost usage in %s too, so customers may be billed too little",
+			units.Plural(more, "more hour"))
 	}
 }

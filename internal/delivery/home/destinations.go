@@ -46,10 +46,10 @@ func (d Destinations) Forbids(name string, l Lane) string {
 	for _, known := range d[name] {
 		differs := l.Differs(known)
 		if differs == "" && l.Type == nowhere && known.Type != nowhere {
-			differs = "here its type is null, which sends nothing"
+			differs = "this relay's lane has the type null, which sends nothing"
 		}
 		if differs != "" && l.Overlaps(known.Scope) {
-			return "the lane has sent live items elsewhere (" + differs + ")"
+			return "the lane has sent live items to another destination (" + differs + ")"
 		}
 	}
 	for _, known := range d[name] {
@@ -67,7 +67,7 @@ func (l Lane) sharesKey(o Lane) bool {
 
 // MoveAdvice says what to do if Forbids keeps a relay from sending in a lane.
 func MoveAdvice(name string) string {
-	return "correct the lane's settings, or move the lane with weir adopt --lane " + name
+	return "correct the lane's settings, or confirm its new destination with weir adopt --lane " + name
 }
 
 // Beyond returns the scopes of the lane's destinations that l can't send to at all. A relay leaves their items pending,

@@ -80,16 +80,18 @@ func (k Kind) Goes() bool {
 // explanations finish the sentence "this database …".
 var explanations = map[Kind]string{
 	Same:       "is the one that weir knows",
-	Unattended: "is a copy of one in which no relay had worked",
+	Unattended: "is a copy of a database that no relay had used",
 	Failover:   "is a standby that was promoted",
 	Upgrade:    "moved to another server with pg_upgrade",
-	Rewound:    "may be an old copy of itself: it was started after no relay had worked in it for a while, or it has forgotten a relay",
+	Rewound: "may be an old backup or snapshot (its server started after no relay had used it for a while, " +
+		"or it lacks a relay's latest writes)",
 	Restore:    "was restored to an earlier point in time",
-	Template:   "is a copy of another one on the same server",
-	Dump:       "is a copy that was made by a dump or a subscription",
+	Template:   "is a copy of another database on the same server",
+	Dump:       "is a copy that was made by a dump or by logical replication",
 	Unrecorded: "has no row in weir.home that identifies it",
-	Renamed:    "belongs to another home than the one in this configuration",
-	Elsewhere:  "may be an old snapshot: it was started at an address that its relays never used, and none has worked in it for a while",
+	Renamed:    "belongs to another environment (the name stored in it differs from the setting home)",
+	Elsewhere: "may be an old snapshot (it was started at an address that its relays never used, " +
+		"and no relay has used it for a while)",
 }
 
 func (k Kind) String() string { return explanations[k] }

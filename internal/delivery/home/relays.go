@@ -216,7 +216,8 @@ func (r Relay) Yield(others []Relay) map[string]Lane {
 				continue
 			}
 			if differs := ours.Differs(theirs); differs != "" {
-				ours.Aside = fmt.Sprintf("relay %s sends this lane's usage elsewhere, so %s sends none of it: %s", other.Owner, r.Owner, differs)
+				ours.Aside = fmt.Sprintf("relay %s sends this lane's items to another destination, so %s sends none of them: %s",
+					other.Owner, r.Owner, differs)
 				break
 			}
 		}
@@ -232,7 +233,7 @@ func (l Lane) Differs(o Lane) string {
 	var out []string
 	for what, here := range sorted.Map(ours) {
 		if there, both := theirs[what]; both && there != here {
-			out = append(out, fmt.Sprintf("its %s is %s, and here it is %s", what, there, here))
+			out = append(out, fmt.Sprintf("that destination's %s is %s, but this relay is configured with %s", what, there, here))
 		}
 	}
 	return strings.Join(out, "; ")

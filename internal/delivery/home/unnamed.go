@@ -13,7 +13,8 @@ import (
 // NeedsName is the Aside of a lane that waits for the setting, and NameAdvice what to do about it.
 const (
 	NeedsName  = "the lane is live, and the settings have no `home`, without which a copy of this database could bill customers again"
-	NameAdvice = "add `home: production` to the relays' settings, and restart them; give staging and other copies another name"
+	NameAdvice = "add `home: production` to the relays' settings, and restart them. Give staging and other copies of the " +
+		"database a different `home`"
 )
 
 // AwaitsName reports whether a relay without the setting home must leave the lane l alone: it is live, and the database
