@@ -13,7 +13,7 @@ func (d *Doctor) citus(ctx context.Context) {
 	const (
 		check   = "citus"
 		install = "run weir migrate citus TABLE --coordinator URL: see examples/citus/README.md"
-		move    = "list the workers under databases instead, as examples/citus/README.md shows"
+		move    = "list the workers under the setting databases instead, as examples/citus/README.md shows"
 	)
 	n, err := citus.Look(ctx, d.db)
 	d.failed(check, err)
@@ -28,9 +28,11 @@ func (d *Doctor) citus(ctx context.Context) {
 	case n.Worker == "" && len(n.Workers) == 0:
 		d.add(check, Note, "before you add a worker, read examples/citus/README.md", "this coordinator has no workers, so usage commits with your rows")
 	case n.Worker == "" && !n.Distributed:
-		d.add(check, Warn, move, "this is a coordinator: once you distribute a table, a crash can keep its rows and lose their usage")
+		d.add(check, Warn, move, "this is a coordinator: once you distribute a table, "+
+			"a crash can commit its rows but lose the usage that was recorded with them")
 	case n.Worker == "":
-		d.add(check, Fail, move, "this is a coordinator with distributed tables: a crash can keep their rows and lose their usage")
+		d.add(check, Fail, move, "this is a coordinator with distributed tables: a crash can commit their rows but lose the "+
+			"usage that was recorded with them")
 	case len(n.Outdated) > 0:
 		d.add(check, Fail, install, "these functions of schema weir_citus are missing, or of another version: %s", strings.Join(n.Outdated, ", "))
 	case len(n.Undelegated) > 0:
@@ -63,7 +65,8 @@ func unlistedWorkers(all []*Doctor) (found []Finding) {
 		}
 		for _, worker := range d.node.Workers {
 			if !seen[worker] {
-				found = append(found, finding("citus", Fail, "list it under databases, run weir migrate up, and restart the relays",
+				found = append(found, finding("citus", Fail,
+					"list the worker under the setting databases, run weir migrate up, and restart the relays",
 					"worker %s isn't in the configuration%s, so its usage isn't billed", worker, unknown))
 			}
 			seen[worker] = true

@@ -18,11 +18,11 @@ func TestClock(t *testing.T) {
 		wantDirection string
 	}{
 		{0, 10 * time.Millisecond, OK, ""},
-		{time.Minute, 10 * time.Millisecond, Warn, "by 59.995s"},
-		{-time.Minute, 10 * time.Millisecond, Warn, "-1m0.005s"},
+		{time.Minute, 10 * time.Millisecond, Warn, "by 1m:"},
+		{-time.Minute, 10 * time.Millisecond, Warn, "by 1m:"},
 		{3 * time.Second, 8 * time.Second, OK, ""}, // a slow answer proves nothing
-		{2 * time.Hour, 10 * time.Millisecond, Fail, "2h0m0s ahead of"},
-		{-2 * time.Hour, 10 * time.Millisecond, Fail, "2h0m0s behind"},
+		{2 * time.Hour, 10 * time.Millisecond, Fail, "2h ahead of"},
+		{-2 * time.Hour, 10 * time.Millisecond, Fail, "2h behind"},
 	} {
 		d := &Doctor{}
 		d.clock(at.Add(tt.server), at, at.Add(tt.round))

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/locks"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/server"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // commit is the check of weir doctor that a commit completes. If a synchronous standby is gone, everything else works,
@@ -62,11 +63,12 @@ func (d *Doctor) longTransactions(ctx context.Context, limit time.Duration) {
 		return
 	}
 	if len(found) == 0 || found[0].Age <= limit {
-		d.ok(check, "none has been open for longer than %v", limit)
+		d.ok(check, "none has been open for longer than %s", units.Duration(limit))
 	}
 	for _, t := range found[:min(3, len(found))] {
 		if t.Age > limit {
-			d.add(check, Warn, t.End+", and find out why it stays open", "%v: it holds back vacuum, and a new slot would wait for it", t)
+			d.add(check, Warn, t.End+", and find out why it stays open",
+				"%v: this transaction holds back vacuum, and a new replication slot would wait for it", t)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.Fi
 	defer cancel()
 	recent, err := payers.ReadRecentCustomers(ctx, d.db, lane, mode, d.Config.Account(lane).ID)
 	if err != nil { // a role that only sends items needn't read windows
-		d.add(check, Note, "", "those of lane %s weren't looked up: %s", lane, pgerr.Text(err))
+		d.add(check, Note, "", "the customers of lane %s weren't looked up at the provider: %s", lane, pgerr.Text(err))
 		return
 	}
 	var missing []string
@@ -32,8 +32,8 @@ func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.Fi
 	for _, c := range recent {
 		presence, err := find(ctx, c.ID)
 		if err != nil {
-			d.add(check, Note, "let the lane's key read customers, or try again",
-				"some of lane %s weren't looked up: %v", lane, err)
+			d.add(check, Note, "let the lane's API key read customers, or try again",
+				"some customers of lane %s weren't looked up at the provider: %v", lane, err)
 			break
 		}
 		asked++
@@ -47,17 +47,19 @@ func (d *Doctor) customers(ctx context.Context, lane, mode string, find lanes.Fi
 	slices.Sort(missing)
 	p := d.Config.Billing(lane)
 	sample := units.Plural(asked, "recent customer") + " without a known subscription"
-	fix := "for your own ids, set usage.customers_query, or name the provider's customer in each item: " +
-		"see docs/billing/customers.md. Otherwise check that the key is of the right account. " +
-		"Items that were sent come into weir queue once weir sees that they were dropped"
+	fix := "if these are your application's own ids, map them to the provider's customers with usage.customers_query, " +
+		"or name the provider's customer in each item: see docs/billing/customers.md. " +
+		"Otherwise check that the API key belongs to the right account. Items that were already sent appear in weir queue " +
+		"once weir sees that the provider has dropped them"
 	if p.Aliases {
-		fix = "give the customer that ingest alias, or set usage.customers_query: see docs/billing/customers.md"
+		fix = "add that id to the customer's ingest aliases at the provider, or set usage.customers_query: " +
+			"see docs/billing/customers.md"
 	}
 	switch {
 	case len(missing) > 0:
 		d.add(check, level, fix, "lane %s has usage for unknown customers: %s doesn't have %s (%d of %s)",
 			lane, p.Name, strings.Join(missing, ", "), len(missing), sample)
 	case asked > 0:
-		d.ok(check, "%s has all that were looked up for lane %s: %s", p.Name, lane, sample)
+		d.ok(check, "%s knows every customer that was looked up for lane %s (%s)", p.Name, lane, sample)
 	}
 }

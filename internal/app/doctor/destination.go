@@ -27,10 +27,10 @@ func (d *Doctor) destination(ctx context.Context, l provider) {
 	case keyaccount.IsUnread(why) && (l.takesNothing || d.pauseOf(name) >= 0): // another finding has the cause
 		return
 	case keyaccount.IsUnread(why) && d.roles.person:
-		d.add(check, Warn, "let the key read its account, or compare the two by hand", "%s", why)
+		d.add(check, Warn, "let the API key read its account, or check by hand that the key belongs to that account", "%s", why)
 		return
 	case keyaccount.IsUnread(why):
-		fix := keyaccount.HiddenFix + "; only for a key that is meant to be another account's, run weir adopt --lane " + name
+		fix := keyaccount.HiddenFix + ". Only if you mean to switch to another account, run weir adopt --lane " + name
 		d.add(check, Fail, fix, "a relay with this configuration sends nothing: %s", why)
 		return
 	case why != "":
@@ -54,7 +54,8 @@ func (d *Doctor) destination(ctx context.Context, l provider) {
 			served = served || runs && theirs.Aside == "" && theirs.Overlaps(scope)
 		}
 		if !served {
-			d.add(check, Fail, "start the relay that sends them, "+home.MoveAdvice(name), "live items wait: the lane has sent some, but neither this configuration nor a running relay can")
+			d.add(check, Fail, "start the relay that sends the live items. Otherwise "+home.MoveAdvice(name),
+				"live items wait: this lane has sent live items before, but neither this configuration nor any running relay can send them")
 		}
 	}
 }
@@ -74,6 +75,6 @@ func (d *Doctor) testMeters(ctx context.Context, lane string) {
 	meter, err := count.MeterInTestMode(ctx, d.db, names)
 	if !d.failed(check, err) && meter != "" {
 		d.add(check, Fail, "run weir usage mode live, or use a test key",
-			"the key is live, but meter %s is billed in test mode, so its usage isn't sent", meter)
+			"the API key is a live key, but meter %s is billed in test mode, so its usage isn't sent", meter)
 	}
 }

@@ -81,7 +81,8 @@ func (d *Doctor) disk(ctx context.Context, rules []purge.Retention) {
 		total.growth += f.growth
 	}
 	if len(all) > 1 {
-		d.add(check, Note, "", "together, these will take about %s, and %s more each day", roughBytes(total.level), roughBytes(total.growth))
+		d.add(check, Note, "", "together, the data above will take about %s, and %s more each day",
+			roughBytes(total.level), roughBytes(total.growth))
 	}
 }
 
@@ -98,7 +99,7 @@ func forecastLane(c *config.Config, in retention.Inflow, early float64, use purp
 		in.Lane, units.Thousands(fmt.Sprint(in.Items)), units.Age(in.Within))}
 	fewerItems := "record raw usage, which weir adds up, instead of an item for each event"
 	if early > others {
-		fewerItems = "give your busiest meters a longer every"
+		fewerItems = "raise usage.meters.METER.every for your busiest meters, so that they send less often"
 	}
 
 	if !removes {
@@ -118,7 +119,7 @@ func forecastLane(c *config.Config, in retention.Inflow, early float64, use purp
 	f.text += "its items level off at about " + roughBytes(f.level) + " after " + units.Age(lane.Keep)
 	_, warned := c.Keeping(in.Lane).TooMuch(in) // among the problems
 	if f.level >= retention.SurprisingSize && !warned && c.Origin(at+".keep").Kind == "" {
-		f.cure = "set " + at + ".keep"
+		f.cure = "set " + at + ".keep to the time for which you need finished items"
 		if !use.OnlyMessages() {
 			f.cure += ", or " + fewerItems
 		}
@@ -126,13 +127,14 @@ func forecastLane(c *config.Config, in retention.Inflow, early float64, use purp
 	if lane.History == "all" {
 		attempts := in.Over(c.Retention.History) * attemptBytes
 		f.level += attempts
-		f.text += ", and its attempts at " + roughBytes(attempts) + " after " + units.Age(c.Retention.History)
+		f.text += ", and the history of its attempts at " + roughBytes(attempts) + " after " + units.Age(c.Retention.History)
 	}
 	if use.OnlyMessages() && (lane.ForgetIdentities || lane.IsBroker()) {
 		return f
 	}
 	f.growth = perDay * sizes.Identity
-	f.text += ". The identities of removed items then add " + roughBytes(f.growth) + " a day for ever"
+	f.text += ". The identities (unique keys) that weir keeps of removed items then add " +
+		roughBytes(f.growth) + " a day for ever"
 	switch {
 	case f.growth < busyGrowth || f.cure != "":
 	case use.OnlyMessages():

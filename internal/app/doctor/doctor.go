@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // inSchema lists the checks that need weir's schema.
@@ -82,7 +83,8 @@ func (d *Doctor) Examine(ctx context.Context, unreachable error) []Finding {
 		if d.Config.Replication.Enabled {
 			d.stream(ctx)
 		} else {
-			d.add("replication", Note, "", "is off: the relay polls the table every %v", d.Config.Relay.PollInterval)
+			d.add("replication", Note, "", "is off: the relay polls the table every %s",
+				units.Duration(d.Config.Relay.PollInterval))
 		}
 	}
 	if d.Providers != nil && upgrade == nil {

@@ -63,7 +63,7 @@ func describeEarly(c *config.Config, in retention.EarlyInflow, removes bool) str
 		text += ", which add " + roughBytes(in.Over(month)*sizes.Old) + " each month"
 	}
 	if billing := c.Promises(in.Lane); c.Usage.Meters[in.Meter].Every < billing.UsefulEvery {
-		text += fmt.Sprintf(". With every: %s, %s's sums and alerts would be nearly as fresh",
+		text += fmt.Sprintf(". With every: %s, %s's sums and alerts would be nearly as up to date",
 			units.Duration(billing.UsefulEvery), billing.Name)
 	}
 	return text
@@ -78,16 +78,17 @@ func (d *Doctor) noteEvents(in retention.Inflow, early float64) {
 	case billing.ChargesEvents:
 		fee = billing.Name + " charges for each event"
 	case billing.IncludedEvents > 0 && events > billing.IncludedEvents:
-		fee = "By public reports, " + billing.Name + "'s fee includes " + roughCount(billing.IncludedEvents)
+		fee = "By public reports, " + billing.Name + "'s fee includes " + roughCount(billing.IncludedEvents) + " events"
 	default:
 		return
 	}
-	fewer := "give your busiest meters a longer every: see " + earlyManual
+	fewer := "raise usage.meters.METER.every for your busiest meters, so that they send less often: see " + earlyManual
 	if early == 0 {
-		fewer = "let weir add up raw usage, with a long every or none: see docs/billing/usage.md"
+		fewer = "send fewer events by letting weir add up raw usage, with usage.meters.METER.every unset or long: " +
+			"see docs/billing/usage.md"
 	}
-	d.add("events", Note, "ask "+billing.Name+" what they cost, or "+fewer,
-		"lane %s heads for about %s events a month. %s", in.Lane, roughCount(events), fee)
+	d.add("events", Note, "ask "+billing.Name+" what these events cost, or "+fewer,
+		"at its current rate, lane %s sends about %s events a month. %s", in.Lane, roughCount(events), fee)
 }
 
 // roughCount writes an estimate, such as 86,000, 2.6 million or 518 million.

@@ -64,9 +64,9 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	})
 	busy(2, 45)
 	finds(map[Level][]string{
-		OK:   {"With every: 30s, Stripe's sums and alerts would be nearly as fresh"},
+		OK:   {"With every: 30s, Stripe's"},
 		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
-		Warn: {"set lanes.stripe.keep, or give your busiest meters a longer every"},
+		Warn: {"set lanes.stripe.keep", "usage.meters.METER.every"},
 	})
 
 	// 3.9 million items a day take 900 bytes for three days, and are packed for 33.
@@ -74,7 +74,7 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	finds(map[Level][]string{
 		OK:   {"its items level off at about 26."},
 		Note: nil,
-		Warn: {"The identities of removed items then add"},
+		Warn: {"The identities (unique keys)"},
 	})
 
 	db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key <> '1'`)
@@ -82,6 +82,6 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	env = nil
 	finds(map[Level][]string{
 		OK:   nil,
-		Note: {"2.6 million events a month. Metronome charges for each event: ask Metronome what they cost"},
+		Note: {"2.6 million events a month. Metronome charges for each event: ask Metronome"},
 	})
 }

@@ -14,9 +14,10 @@ func (d *Doctor) home(ctx context.Context) {
 	switch {
 	case d.failed(check, err):
 	case !found.Kind.Goes():
-		d.add(check, Fail, "run weir adopt, which says more", "this database %s: relays send nothing from it", found.Kind)
+		d.add(check, Fail, "run weir adopt, which changes nothing, and shows how to let relays send from this database",
+			"this database %s, so relays send nothing from it", found.Kind)
 	case found.Kind != home.Same:
-		d.add(check, Note, "", "this database %s; the next relay adopts it", found.Kind)
+		d.add(check, Note, "", "this database %s. The next relay accepts it automatically, and sends from it", found.Kind)
 	default:
 		d.ok(check, "this database %s", found.Kind)
 	}

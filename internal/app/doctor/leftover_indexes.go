@@ -51,5 +51,6 @@ func (d *Doctor) leftoverIndexes(ctx context.Context) {
 	}
 	count := units.Agreeing(len(indexes), "invalid index", "invalid indexes")
 	d.add("indexes", Warn, "while no rebuild runs, have "+who+" run, one at a time: "+strings.Join(statements, " "),
-		"a REINDEX CONCURRENTLY that was cut short has left %s. No query uses such an index, but it takes space, and may slow writes", count)
+		"a REINDEX CONCURRENTLY that was interrupted has left %s. No query uses such an index, but it takes space, "+
+			"and may slow writes", count)
 }

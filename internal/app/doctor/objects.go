@@ -41,7 +41,8 @@ func Missing(ctx context.Context, db migrations.Queryer) (string, error) {
 	if n := len(parts) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
 	}
-	return fmt.Sprintf("somebody has changed weir's schema, which lacks %s%s: producers or relays may fail. weir migrate up restores it, or prints the statements that do",
+	return fmt.Sprintf("somebody has changed weir's schema, which lacks %s%s: your application's inserts or the relays may "+
+		"fail. Run weir migrate up, which restores the schema, or prints the statements that do",
 		Brief(parts[0]), more), nil
 }
 
@@ -65,7 +66,7 @@ func (d *Doctor) whole(ctx context.Context) {
 		} else if strings.Contains(fix, "\n") {
 			fix = "run weir migrate up, which prints the statement that restores it"
 		}
-		d.add(check, l, fix, "somebody has dropped, disabled or replaced this one: %s", Brief(p))
+		d.add(check, l, fix, "somebody has dropped, disabled or replaced this part of weir's schema: %s", Brief(p))
 	}
 }
 
@@ -117,9 +118,11 @@ func (d *Doctor) halves(ctx context.Context) {
 	switch {
 	case d.failed("items", err):
 	case unstaged+orphaned > 0:
-		d.add("items", Fail, "run weir mend", "%s without a delivery row, never sent; %s without an item%s",
+		d.add("items", Fail, "run weir mend",
+			"weir.outbox and weir.deliveries don't match: %s without a delivery row (such items are never sent), "+
+				"and %s without an item%s",
 			units.Plural(unstaged, "item"), units.Plural(orphaned, "delivery row"), far)
 	default:
-		d.ok("items", "every item has both its rows%s", far)
+		d.ok("items", "every item has its row in both weir.outbox and weir.deliveries%s", far)
 	}
 }

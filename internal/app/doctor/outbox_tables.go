@@ -16,17 +16,19 @@ func (d *Doctor) outboxTables(ctx context.Context, check string, all []subscript
 		return
 	}
 	for _, name := range differing {
-		d.add(check, Fail, "run weir migrate up", "the database differs from subscriptions.%s", name)
+		d.add(check, Fail, "run weir migrate up", "the database differs from the setting subscriptions.%s", name)
 	}
 	for _, s := range all {
 		entry, follows := entries[s.Name]
 		switch {
 		case s.Table == "" || s.Problem != "" || s.Held > 0 || slices.Contains(differing, s.Name):
 		case !follows:
-			d.add(check, Note, "", "%s isn't in this configuration: another relay has to empty %s", s.Name, s.Table)
+			d.add(check, Note, "", "%s isn't in this configuration: another relay has to turn the rows of %s into items",
+				s.Name, s.Table)
 		case entry.Table == "":
-			d.add(check, Fail, "give the entry its settings again, or remove it and run weir migrate up",
-				"subscriptions.%s names no table, but in the database it empties %s", s.Name, s.Table)
+			d.add(check, Fail, "restore the entry's settings, or remove it and run weir migrate up",
+				"subscriptions.%s names no table, but the database still has it set up to turn the rows of %s into items",
+				s.Name, s.Table)
 		default:
 			d.ok(check, "%s has enqueued %s; %s has %s", s.Name, units.Plural(s.Items, "item"), s.Table, s.Pending())
 		}

@@ -107,7 +107,8 @@ SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `
 		case s.Next == nil && s.Pending && s.Name == "wal_level" && !onDemand: // every other level is lower
 			d.add(check, Warn, keep, "wal_level is lowered with the server's next restart: then %s", n.harm)
 		case s.Next == nil && s.Pending:
-			d.add(check, Warn, "check the new value in the server's configuration", "%s changes from %s with the server's next restart: if it is too low, %s", s.Name, s.Value, n.harm)
+			d.add(check, Warn, "check the new value in the server's configuration",
+				"%s changes from %s with the server's next restart: if the new value is too low, %s", s.Name, s.Value, n.harm)
 		}
 	}
 }

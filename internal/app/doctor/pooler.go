@@ -22,7 +22,7 @@ func (d *Doctor) pooler() {
 	d.add("pooler", Note,
 		"use the server's own address, or add default_query_exec_mode=cache_statement to database.url if the pooler is "+
 			"PgBouncer 1.25 or newer, with max_prepared_statements at 500 or more",
-		"database.url leads through a pooler, so Postgres plans each statement again, and usage waits longer")
+		"database.url leads through a pooler, so Postgres plans each of weir's statements again, and usage is sent later")
 }
 
 // RefusalError is a failure to connect through a pooler, with the cause that the server's catalog shows.
@@ -88,10 +88,10 @@ func BehindPooler(ctx context.Context, failure error, url, directURL string) err
 		refusal.fix = refusal.cause + ": ALTER ROLE " + pgx.Identifier{pooled.User}.Sanitize() + " LOGIN VALID UNTIL 'infinity'"
 	case roleFull:
 		refusal.cause = "too many connections for role " + pooled.User
-		refusal.fix = "ALTER ROLE " + pgx.Identifier{pooled.User}.Sanitize() + " CONNECTION LIMIT -1, or a higher one"
+		refusal.fix = "ALTER ROLE " + pgx.Identifier{pooled.User}.Sanitize() + " CONNECTION LIMIT -1, or set a higher limit"
 	case databaseFull:
 		refusal.cause = "too many connections for database " + database
-		refusal.fix = "ALTER DATABASE " + database + " CONNECTION LIMIT -1, or a higher one"
+		refusal.fix = "ALTER DATABASE " + database + " CONNECTION LIMIT -1, or set a higher limit"
 	case serverFull:
 		refusal.cause = "too many connections for the server"
 		refusal.fix = "raise max_connections, or close connections"

@@ -44,7 +44,9 @@ func (d *Doctor) privileges(ctx context.Context) {
 		d.add("privileges", Fail, "have the schema's owner run weir migrate roles",
 			"the relays' role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(missing) > 0:
-		d.add("privileges", Fail, fmt.Sprintf("GRANT them to %s if it is the relay's role, as weir migrate roles does; a producer's role needs none of them: see docs/operate/roles.md", pgx.Identifier{role}.Sanitize()),
+		d.add("privileges", Fail, fmt.Sprintf("if %s is the relay's role, GRANT it these privileges, "+
+			"as weir migrate roles does. A role that only enqueues items or records usage needs none of them: "+
+			"see docs/operate/roles.md", pgx.Identifier{role}.Sanitize()),
 			"role %s lacks %s", role, strings.Join(missing, ", "))
 	case len(commands) > 0:
 		d.add("privileges", Note, "", "role %s has all that weir run needs; %s", role, strings.Join(commands, ", "))
@@ -88,7 +90,7 @@ func (d *Doctor) producers(ctx context.Context) {
 	before := len(d.findings)
 	for _, table := range []struct{ name, harm string }{
 		{"weir.outbox", "a producer that chooses low ids gets its items sent before others"},
-		{"weir.usage", "a row with a wrong xact is counted twice, or never"},
+		{"weir.usage", "a row with a wrong value in the column xact is counted twice, or never"},
 	} {
 		roles, err := fetch.Values[string](ctx, d.db, "read grants", `
 SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END

@@ -71,7 +71,7 @@ func (p *Providers) Close() (found []Finding) {
 			continue
 		}
 		if err := exporter.Close(l.exporter); err != nil {
-			found = append(found, finding("lane "+l.lane, Note, "", "its connections couldn't be closed in order: %v", err))
+			found = append(found, finding("lane "+l.lane, Note, "", "its connections couldn't be closed cleanly: %v", err))
 		}
 	}
 	return found
@@ -121,11 +121,11 @@ func trySums(ctx context.Context, c *config.Config, lane string, log *slog.Logge
 	p := c.Billing(lane)
 	switch {
 	case err == nil:
-		return finding(check, OK, "", "the key of lane %s may read %s's sums", lane, p.Name)
+		return finding(check, OK, "", "the API key of lane %s may read %s's sums", lane, p.Name)
 	case !errors.Is(err, reconcile.ErrDenied):
-		return finding(check, Note, "", "the sums of lane %s couldn't be tried: %v", lane, err)
+		return finding(check, Note, "", "the provider's sums for lane %s couldn't be read: %v", lane, err)
 	}
-	f := finding(check, Warn, p.ReadRights, "what %s counts in lane %s isn't verified: %v", p.Name, lane, err)
+	f := finding(check, Warn, p.ReadRights, "weir can't verify that %s counts the usage of lane %s: %v", p.Name, lane, err)
 	meters, ok := records.(reconcile.Pinger)
 	if c.ReconcileRequired() || c.Account(lane).Strict && ok && meters.Ping(ctx) != nil {
 		f.Level = Fail

@@ -53,11 +53,11 @@ func (d *Doctor) rehearse(ctx context.Context) {
 			_, err := tx.Exec(ctx, `SET LOCAL lock_timeout = '5s'`)
 			return err
 		}},
-		{"stage an item", r.stage},
+		{"enqueue an item", r.stage},
 		{"claim an item", r.claim},
 		{"save an item's outcome", r.settle},
 		{"write the checkpoint", func(ctx context.Context) error { return r.checkpoint(ctx, d.Config.Replication.Slot) }},
-		{"join the other relays", r.join},
+		{"register itself in weir.relays", r.join},
 	} {
 		if err := step.do(ctx); err != nil {
 			tx.Rollback(ctx) //nolint:errcheck // so that hindered doesn't find the rehearsal's own locks
@@ -67,11 +67,14 @@ func (d *Doctor) rehearse(ctx context.Context) {
 	}
 	switch {
 	case r.item == nil:
-		d.add(rehearsalCheck, Note, "", "the role may claim items and save their outcomes; this wasn't tried with one, because it may not enqueue and no item is waiting")
+		d.add(rehearsalCheck, Note, "", "the role may claim items and save their outcomes. "+
+			"This wasn't tried with a real item, because no item is waiting, and the role may not enqueue one")
 	case r.staged == 0:
-		d.ok(rehearsalCheck, "a waiting item was claimed and given each outcome, and all of that rolled back")
+		d.ok(rehearsalCheck,
+			"a relay's steps work: a waiting item was claimed and given each outcome, in a transaction that was rolled back")
 	default:
-		d.ok(rehearsalCheck, "an item was enqueued, claimed and given each outcome, and all of that rolled back")
+		d.ok(rehearsalCheck,
+			"a relay's steps work: an item was enqueued, claimed and given each outcome, in a transaction that was rolled back")
 	}
 }
 
@@ -98,10 +101,10 @@ func (d *Doctor) rehearsalLane(ctx context.Context) (string, error) {
 func (d *Doctor) hindered(ctx context.Context, step string, err error) {
 	fix, who := Explain(err), ""
 	if pgerr.Missing(err) {
-		fix = "GRANT it to the relay's role: docs/operate/roles.md lists what the role needs"
+		fix = "GRANT the missing privilege to the relay's role: docs/operate/roles.md lists what the role needs"
 	}
 	if fix == "" {
-		fix = "look up this error in Postgres's log, which has the statement that fails: it also stops weir run"
+		fix = "look up this error in Postgres's log, which has the statement that fails. The same error stops weir run"
 	}
 	if locks.IsLocked(err) || errors.Is(err, errPassedOver) {
 		who, fix = d.culprit(ctx, func(t locks.Transaction) int { return t.Lock }, fix)
@@ -170,7 +173,7 @@ func (r *rehearsal) claim(ctx context.Context) error {
 	case len(items) == 1:
 		r.item = &items[0]
 	case r.staged != 0:
-		return errors.New("the enqueued item can't be claimed: a trigger on weir.deliveries undoes the update; drop it")
+		return errors.New("the enqueued item can't be claimed: a trigger on weir.deliveries undoes the update. Drop that trigger")
 	default:
 		return r.overdue(ctx)
 	}
@@ -216,7 +219,7 @@ func (r *rehearsal) settle(ctx context.Context) error {
 		err := action.Rehearse(ctx, r.tx, func(tx pgx.Tx) error {
 			n, err := way.do(machine.NewStore(tx, r.store.Policy()))
 			if err == nil && n != want {
-				err = errors.New("the row didn't change: a trigger on weir.deliveries undoes the update; drop it")
+				err = errors.New("the row didn't change: a trigger on weir.deliveries undoes the update. Drop that trigger")
 			}
 			if err == nil { // run the triggers that wait for the commit
 				_, err = tx.Exec(ctx, `SET CONSTRAINTS ALL IMMEDIATE`)

@@ -23,7 +23,7 @@ func (d *Doctor) retention(ctx context.Context) {
 	}
 	for _, rule := range rules {
 		lane, keep := rule.Lane, units.Duration(rule.Keep)
-		choose := "set lanes." + lane + ".remove to accepted or never, after reading docs/operate/retention.md"
+		choose := "set lanes." + lane + ".remove to accepted or to never, after reading docs/operate/retention.md"
 		if d.Config.Confirms(lane) {
 			choose = "run weir reconcile list, and resolve the hours that differ"
 		}
@@ -33,12 +33,17 @@ func (d *Doctor) retention(ctx context.Context) {
 		case d.failed(check, err):
 			return
 		case old.Due > 0:
-			d.add(check, Warn, "start a relay with these settings; if one runs, its log says why, and weir migrate roles grants what it lacks",
+			d.add(check, Warn, "start a relay with these settings. If one is already running, "+
+				"its log says why it removes nothing. If it lacks privileges, run weir migrate roles",
 				"nothing removes the old items of lane %s: at least %s stayed for more than %s", lane, units.Plural(old.Due, "item"), keep)
 		case old.Unconfirmed > 0:
-			d.add(check, Warn, choose, "lane %s keeps at least %s for more than %s, since nothing confirms them", lane, units.Plural(old.Unconfirmed, "accepted item"), keep)
+			d.add(check, Warn, choose,
+				"lane %s keeps at least %s for more than %s, since it removes only confirmed items, "+
+					"and these aren't confirmed", lane, units.Plural(old.Unconfirmed, "accepted item"), keep)
 		case !rule.Accepted && !d.Config.Confirms(lane):
-			d.add(check, Note, choose, "lane %s removes only confirmed items, and the relay confirms none: its items stay", lane)
+			d.add(check, Note, choose,
+				"lane %s removes only confirmed items, but relays don't confirm this lane's items, so they are kept for ever",
+				lane)
 		default:
 			d.ok(check, "lane %s removes %s items after %s, and none is overdue", lane, d.Config.Lanes[lane].Remove, keep)
 		}

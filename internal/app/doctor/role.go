@@ -76,8 +76,8 @@ func (d *Doctor) identify(ctx context.Context) {
 		d.dropStreamURLWarnings()
 	}
 	d.excuseOwnClock()
-	d.add(check, Note, "to try a relay's work too, run weir doctor with the relays' database.url",
-		"%s is an operator's or a reader's role, with which weir run can't work", r.own)
+	d.add(check, Note, "to test what a relay does too, run weir doctor with the relays' database.url",
+		"%s is an operator's or a reader's role. weir run can't work with that role, so some checks are skipped", r.own)
 }
 
 // excuseOwnClock makes a difference from this machine's clock a warning, since no relay goes by a person's clock. The
@@ -106,7 +106,7 @@ func (d *Doctor) lacksStreamURL() bool {
 func (d *Doctor) obstacles(ctx context.Context) {
 	d.relayLogin(ctx)
 	if err := server.Staging(ctx, d.db); err != nil {
-		d.add(rehearsalCheck, Fail, Explain(err), "a relay can't stage an item: %s", pgerr.Text(err))
+		d.add(rehearsalCheck, Fail, Explain(err), "a relay can't enqueue an item: %s", pgerr.Text(err))
 	}
 	fixes, err := fetch.Values[string](ctx, d.db, "read publications", unpublishable)
 	if !d.failed(rehearsalCheck, err) && len(fixes) > 0 {
@@ -116,7 +116,7 @@ func (d *Doctor) obstacles(ctx context.Context) {
 	holders, err := locks.Holders(ctx, d.db)
 	d.failed(rehearsalCheck, err)
 	for _, t := range holders {
-		d.add(rehearsalCheck, Warn, "if it stays, have its user or an administrator run "+t.End+
+		d.add(rehearsalCheck, Warn, "if the lock stays, have the transaction's user or an administrator run "+t.End+
 			", which undoes that transaction's work", "%v", t)
 	}
 }
@@ -142,7 +142,7 @@ func (d *Doctor) relayLogin(ctx context.Context) {
 		d.add(check, Warn, "have an administrator run ALTER ROLE "+pgx.Identifier{role}.Sanitize()+" LOGIN",
 			"the relays' role %s may not log in", role)
 	} else if !valid {
-		d.add(check, Warn, "have an administrator renew it, with ALTER ROLE and VALID UNTIL",
+		d.add(check, Warn, "have an administrator renew the password, with ALTER ROLE and VALID UNTIL",
 			"the password for the relays' role %s has expired", role)
 	}
 }

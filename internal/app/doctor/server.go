@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/server"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/migrations"
 )
 
@@ -37,7 +38,7 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
 		d.ok("server", "Postgres %s", name)
 	}
 	if encoding != "UTF8" {
-		d.add("encoding", Fail, "use a database with ENCODING 'UTF8'", "is %s, but identities are hashes of UTF-8 text", encoding)
+		d.add("encoding", Fail, "use a database with ENCODING 'UTF8'", "is %s, but weir needs UTF8", encoding)
 	}
 	if standby {
 		d.add("primary", Fail, "set database.url to the primary", "this server is a standby, which is read-only")
@@ -47,7 +48,9 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
 		d.add("synchronous_commit", Warn, "set synchronous_commit = on for the roles of weir and of the producers",
 			"is off: if the server crashes, it may lose the latest commits, even of items that were already sent")
 	case standbys != "":
-		d.add("synchronous_commit", Note, "", "waits for synchronous_standby_names: the relay learns of an item before it becomes visible, and tries again until it is")
+		d.add("synchronous_commit", Note, "",
+			"commits wait for the standbys in synchronous_standby_names. A relay may then learn of an item before the item is "+
+				"visible, and simply tries again")
 	}
 	d.clock(clock, before, after)
 	d.pooler()
@@ -70,10 +73,13 @@ func (d *Doctor) clock(read, before, after time.Time) {
 		return
 	}
 	if offset.Abs() <= slack+2*time.Second {
-		d.ok("clock", "the server's clock and this machine's agree within %v", (offset.Abs() + slack).Round(time.Millisecond))
+		d.ok("clock", "the server's clock and this machine's agree within %s",
+			units.Duration((offset.Abs() + slack).Round(time.Millisecond)))
 		return
 	}
-	d.add("clock", Warn, "run a time service on both machines", "the server's clock differs from this machine's by %v: usage near the end of an hour may be billed in the wrong hour", offset.Round(time.Millisecond))
+	d.add("clock", Warn, "run a time service such as NTP on both machines",
+		"the server's clock differs from this machine's by %s: usage near the end of an hour may be billed in the wrong hour",
+		units.Age(offset.Abs().Round(time.Second)))
 }
 
 // schema checks the migrations. It reports whether there is a schema for further checks.
@@ -104,7 +110,8 @@ SELECT EXISTS (SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamesp
 	case difference.Older():
 		d.add(check, Fail, "run weir migrate up", "is older than this program: it lacks %s", missing(difference))
 	case difference.Newer():
-		d.add(check, Warn, "use the version of weir that applied them", "is newer than this program, which doesn't know %s", unknown(difference))
+		d.add(check, Warn, "use the version of weir that migrated this database",
+			"is newer than this program, which doesn't know %s", unknown(difference))
 	default:
 		d.ok(check, "is at version %d", migrations.Latest())
 	}
@@ -127,7 +134,8 @@ SELECT datname, datcollversion, pg_database_collation_actual_version(oid)
 	case *recorded != *actual:
 		name := pgx.Identifier{database}.Sanitize()
 		d.add("collation", Warn, fmt.Sprintf("REINDEX DATABASE %s, then ALTER DATABASE %s REFRESH COLLATION VERSION", name, name),
-			"the system's library sorts text by version %s, but the database's indexes were built with %s: weir's are safe, but those of other tables may miss rows "+
+			"the system's library sorts text by version %s, but the database's indexes were built with %s: "+
+				"weir's indexes are safe, but those of other tables may miss rows "+
 				"and allow duplicates", *actual, *recorded)
 	default:
 		d.ok("collation", "the system's library sorts text by version %s, as when the indexes were built", *actual)

@@ -35,7 +35,8 @@ func (d *Doctor) locate(ctx context.Context) {
 		return
 	}
 	if s, err := replication.Inspect(ctx, d.db, d.Config.Replication.Slot); err == nil && s.Exists && !s.Active && s.Database == d.place.database {
-		d.add("slot", Warn, "drop it: weir slot drop", "relays poll this database, but it still has the slot %s, for which the server keeps WAL", d.Config.Replication.Slot)
+		d.add("slot", Warn, "drop the slot with weir slot drop",
+			"relays poll this database, but it still has the slot %s, for which the server keeps WAL", d.Config.Replication.Slot)
 	}
 }
 
@@ -86,14 +87,16 @@ func Compare(all []*Doctor) (found []Finding) {
 		}
 		if other := slots[[2]string{p.server, c.Replication.Slot}]; other != nil {
 			fail("slot", "choose another name with "+c.Path("slot"),
-				"%s is also the slot of %s, on the same server: only one of them can stream", c.Replication.Slot, other.Config.Label())
+				"%s is also the slot of %s, on the same server: only one of the two databases can use that slot",
+				c.Replication.Slot, other.Config.Label())
 		}
 		slots[[2]string{p.server, c.Replication.Slot}] = d
 		streaming[p.server] = append(streaming[p.server], c.Label())
 	}
 	for _, d := range all {
 		if labels := streaming[d.place.server]; len(labels) >= manySlots && labels[0] == d.Config.Label() {
-			found = append(found, finding("databases", Warn, "set poll to true in their entries in databases",
+			found = append(found, finding("databases", Warn,
+				"set poll to true for each of them under the setting databases, so that relays poll them without a slot",
 				"%d databases on one server each need a slot, and each slot reads the whole server's WAL: %s", len(labels), config.Some(labels)))
 		}
 	}

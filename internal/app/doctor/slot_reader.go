@@ -33,11 +33,13 @@ func (d *Doctor) slotReader(ctx context.Context, s replication.SlotInfo) {
 	end := fmt.Sprintf("SELECT pg_terminate_backend(%d)", s.ActivePID)
 	switch {
 	case !ofRelay && d.stillHolds(ctx, s):
-		d.add(check, Fail, "stop that program, and a relay takes the slot; until then relays poll. If it doesn't reconnect, "+end+" will do",
-			"no relay streams: process %d%s has the slot %s, and isn't a relay's", s.ActivePID, who, name)
+		d.add(check, Fail, "stop that program, so that a relay can take the slot. If the program doesn't reconnect by itself, "+
+			"it is enough to run "+end+". Until then, relays poll the table",
+			"no relay reads the WAL: process %d%s has the slot %s, and doesn't belong to a relay", s.ActivePID, who, name)
 	case d.allStandBy(ctx) && wait.For(ctx, reportWithin) == nil && d.allStandBy(ctx) && d.stillHolds(ctx, s):
-		d.add(check, Fail, "run "+end+"; if the process stays, restart the server. Until then relays poll",
-			"no relay streams: process %d%s has the slot %s, but all relays stand by, so it probably hangs", s.ActivePID, who, name)
+		d.add(check, Fail, "run "+end+". If the process doesn't end, restart the server. Until then, relays poll the table",
+			"no relay reads the WAL: process %d%s has the slot %s, but every relay is waiting for that slot, "+
+				"so the process probably hangs", s.ActivePID, who, name)
 	default:
 		d.ok(check, "process %d reads %s; the server keeps %s of WAL for it", s.ActivePID, name, units.Bytes(s.RetainedBytes))
 	}
@@ -74,7 +76,7 @@ func (d *Doctor) absentStandbys(ctx context.Context, s replication.SlotInfo) {
 	d.failed(check, err)
 	for _, slot := range absent {
 		d.add(check, Warn, "start that standby, or take its slot out of synchronized_standby_slots and reload the server",
-			"the stream lags, since synchronized_standby_slots names %s, to which no standby is connected; "+
-				"relays find items in the table meanwhile", slot)
+			"the server holds back the WAL that relays read, since synchronized_standby_slots names %s, "+
+				"to which no standby is connected. Meanwhile, relays find items by polling the table", slot)
 	}
 }

@@ -39,7 +39,8 @@ func TestDoctorFindsAnotherReaderOfTheSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.slot(t.Context(), slot)
-	if f := d.findings[0]; f.Level != Fail || !strings.Contains(f.What, "no relay streams") || !strings.Contains(f.What, "forgotten") {
+	if f := d.findings[0]; f.Level != Fail || !strings.Contains(f.What, "belong to a relay") ||
+		!strings.Contains(f.What, "forgotten") {
 		t.Errorf("got %+v", f)
 	}
 }

@@ -58,7 +58,8 @@ func checkVersion(ctx context.Context, db relay.DB, log *slog.Logger) error {
 	case difference.Older():
 		return fmt.Errorf("the schema is older than this program and lacks %s: run weir migrate up first", missing(difference))
 	case difference.Newer():
-		log.Warn("the schema is newer than this program: upgrade it; it keeps running meanwhile", "unknown", unknown(difference))
+		log.Warn("the schema is newer than this program: upgrade weir. This relay keeps running meanwhile",
+			"unknown", unknown(difference))
 	}
 	return nil
 }

@@ -68,9 +68,9 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
 	switch {
 	case !decodes(level, onDemand):
 		d.add("wal_level", Fail, "set wal_level = logical and restart the server (on a managed one, enable logical replication), or set replication.enabled to false",
-			"is %s, so the relay can't read the log, and polls the table instead", level)
+			"is %s, so the relay can't read the WAL, and polls the table instead", level)
 	case level != "logical":
-		d.ok("wal_level", "is %s, and the server decodes for as long as it has a logical slot", level)
+		d.ok("wal_level", "is %s, which is enough: this server turns on logical decoding while it has a logical slot", level)
 	default:
 		d.ok("wal_level", "is logical")
 	}
@@ -83,7 +83,8 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
 	limit := d.Config.Replication.MaxRetainedWAL
 	switch {
 	case keep < 0 && limit == 0:
-		d.add("max_slot_wal_keep_size", Warn, "set it, or replication.max_retained_wal", "isn't set, and neither is replication.max_retained_wal: a slot that nobody reads fills the server's disk")
+		d.add("max_slot_wal_keep_size", Warn, "set it in Postgres, or set replication.max_retained_wal in weir",
+			"isn't set, and neither is replication.max_retained_wal: a slot that nobody reads fills the server's disk")
 	case keep < 0:
 		d.add("max_slot_wal_keep_size", Note, "set it to what the disk can spare", "isn't set: replication.max_retained_wal (%s) protects the disk only while weir runs", units.Size(limit))
 	case keep < 1024: // MB
@@ -122,15 +123,17 @@ func (d *Doctor) slot(ctx context.Context, s replication.SlotInfo) {
 	case !s.Exists:
 		d.add("slot", Note, "", "%s doesn't exist yet; the relay creates it when it starts", name)
 	case s.Lost():
-		d.add("slot", Warn, "start the relay: it creates a new one, and finds missed items in the table", "%s is invalid (%s %s)", name, s.WALStatus, s.Invalidation)
+		d.add("slot", Warn, "start the relay: it creates a new slot, and finds missed items in the table",
+			"%s is invalid (%s %s)", name, s.WALStatus, s.Invalidation)
 	case !s.Logical || s.Plugin != "pgoutput":
-		d.add("slot", Fail, "choose another name with replication.slot", "%s is somebody else's: it isn't a pgoutput slot", name)
+		d.add("slot", Fail, "choose another name with replication.slot",
+			"%s isn't a pgoutput slot, so it belongs to another program", name)
 	case s.Database != database:
 		d.add("slot", Fail, "choose another name with replication.slot: all databases of a server share the names of slots", "%s belongs to database %s, so a relay here can't stream from it", name, s.Database)
 	case !s.Active:
 		since := ""
 		if s.InactiveSince != nil {
-			since = " since " + s.InactiveSince.UTC().Format(time.RFC3339)
+			since = " since " + units.Time(*s.InactiveSince)
 		}
 		d.add("slot", Warn, "start the relay, or drop the slot with weir slot drop", "nobody reads %s%s; the server keeps %s of WAL for it", name, since, units.Bytes(s.RetainedBytes))
 	case s.WALStatus == "unreserved":
@@ -184,21 +187,23 @@ func (d *Doctor) tryStream(ctx context.Context) {
 	tried, err := replication.Rehearse(ctx, lanes.Replication(d.Config, d.Database.Logger))
 	switch {
 	case err != nil:
-		d.add(check, Fail, probeFix(err), "the log can't be read: %s", pgerr.Text(err))
+		d.add(check, Fail, probeFix(err), "the WAL can't be read: %s", pgerr.Text(err))
 	case tried.Standby != nil:
 		d.add(check, Warn, tried.Standby.Fix()+"; or set replication.enabled to false", "weir polls instead: %v", tried.Standby)
 	case tried.Full:
-		d.add(check, Note, "", "wasn't tried, because the server has no free slot; a running relay needs only the one that it has")
+		d.add(check, Note, "", "wasn't tried, because the server has no free replication slot for the test. "+
+			"A running relay needs no slot besides its own")
 	case tried.Waited:
 		who, end := d.culprit(ctx, func(t locks.Transaction) int {
 			if t.Writes { // a new slot waits for it
 				return 1
 			}
 			return 0
-		}, "wait")
-		d.add(check, Warn, end, "the server creates a slot only after all running transactions have ended; a relay that needs a new slot polls until then%s", who)
+		}, "wait for those transactions to end")
+		d.add(check, Warn, end, "a relay that needs a new replication slot would poll the table for now, "+
+			"because the server creates a slot only after all running transactions have ended%s", who)
 	default:
-		d.ok(check, "the log can be read, as tried with a temporary slot")
+		d.ok(check, "the WAL can be read, as tried with a temporary slot")
 	}
 }
 
@@ -219,9 +224,11 @@ SELECT r.rolname = current_user, r.rolsuper,
 	case d.failed(check, err):
 	case same: // config warns of it
 	case super:
-		d.add(check, Warn, fmt.Sprintf("ALTER ROLE %s NOSUPERUSER REPLICATION", pgx.Identifier{role}.Sanitize()), "%s is a superuser, but the stream only needs REPLICATION", role)
+		d.add(check, Warn, fmt.Sprintf("ALTER ROLE %s NOSUPERUSER REPLICATION", pgx.Identifier{role}.Sanitize()),
+			"%s is a superuser, but reading the WAL only needs REPLICATION", role)
 	case granted:
-		d.add(check, Warn, "REVOKE its privileges on the tables in schema weir", "%s may use weir's tables, but the stream only needs REPLICATION", role)
+		d.add(check, Warn, "REVOKE its privileges on the tables in schema weir",
+			"%s may use weir's tables, but reading the WAL only needs REPLICATION", role)
 	default:
 		d.ok(check, "%s has REPLICATION and no other privilege here", role)
 	}
@@ -236,8 +243,9 @@ func (d *Doctor) sameDatabase(ctx context.Context, system, database string) (sam
 		d.ok("replication", "connects")
 	case d.failed("replication", err):
 	case id != system || name != database:
-		d.add("replication", Fail, "set both to the same database",
-			"database.url leads to database %s of system %s, database.replication_url to %s of %s", name, id, database, system)
+		d.add("replication", Fail, "point both URLs at the same database",
+			"database.url leads to database %s (system identifier %s), but database.replication_url leads to %s (system "+
+				"identifier %s)", name, id, database, system)
 		return false
 	default:
 		d.ok("replication", "connects")

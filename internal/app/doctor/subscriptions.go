@@ -37,7 +37,8 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			err = subscription.Rehearse(ctx, d.db, name)
 		}
 		if pgerr.Kind(err) != "" {
-			d.add(check, Fail, "compare its view and the grants with docs/relay/tables.md", "%s: %s", name, pgerr.Text(err))
+			d.add(check, Fail, "compare the subscription's view and grants with docs/relay/tables.md", "%s: %s",
+				name, pgerr.Text(err))
 			continue
 		}
 		d.timeFilter(ctx, check, name)
@@ -58,8 +59,10 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 func (d *Doctor) timeFilter(ctx context.Context, check, name string) {
 	clock, err := subscription.TimeFilter(ctx, d.db, name)
 	if !d.failed(check, err) && clock != "" {
-		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+"; to send something later, let weir empty the table, as docs/relay/own-outbox.md shows",
-			"%s: its filter depends on the time, by %s. weir reads each row once, so a row that doesn't match at that moment stops the others, or is skipped for good", name, clock)
+		d.add(check, Warn, "remove the time from the filter of weir.subscription_"+name+". To send rows at a later time, "+
+			"set the table up as an outbox table: see docs/relay/own-outbox.md",
+			"%s: its filter depends on the time, because it uses %s. weir reads each row only once, "+
+				"so a row that doesn't match at that moment blocks the other rows, or is skipped for good", name, clock)
 	}
 }
 
@@ -69,7 +72,8 @@ func (d *Doctor) unorderedKey(ctx context.Context, check, name string) {
 	if d.failed(check, err) || kind == "" {
 		return
 	}
-	d.add(check, Warn, "make a serial column the view's key, or let weir empty the table, as docs/relay/own-outbox.md shows",
+	d.add(check, Warn,
+		"make a serial column the view's key, or set the table up as an outbox table: see docs/relay/own-outbox.md",
 		"%s: rows that weir reads together become items in the order of their key, which is a %s. "+
-			"Unless such keys rise with each insert, items with one order_key are sent out of order", name, kind)
+			"Unless such keys rise with each insert, items with the same order_key are sent out of order", name, kind)
 }

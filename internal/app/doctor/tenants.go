@@ -31,10 +31,15 @@ func (d *Doctor) tenants(ctx context.Context) {
 			move = fmt.Sprintf("weir usage move --database %s --to %s -- %s", d.Config.Label(), t.Other, sanitize.Argument(t.TenantKey))
 		}
 		if t.Moved {
-			d.add(check, Fail, "run "+move, "the tenant %q has moved to %s, but some of its usage is still here, and is held", t.TenantKey, t.Other)
+			d.add(check, Fail, "run "+move,
+				"the tenant %q has moved to %s, but some of its usage is still in this database, and is held unbilled",
+				t.TenantKey, t.Other)
 		} else {
-			d.add(check, Fail, "if its writes go to "+t.Other+", run "+move+"; otherwise move it the other way",
-				"the tenant %q is also in %s, so its meters of max, unique, last and time_weighted are held", t.TenantKey, t.Other)
+			d.add(check, Fail, "if the tenant's new usage is written to "+t.Other+", run "+move+
+				". Otherwise move the tenant from there to this database",
+				"the tenant %q also has usage in the database %s. Its usage of max, unique, "+
+					"last and time_weighted meters is held unbilled until the tenant is in only one database",
+				t.TenantKey, t.Other)
 		}
 	}
 }
@@ -57,10 +62,13 @@ func sameNames(all []*Doctor) (found []Finding) {
 }
 
 func sameName(label, other string, n databases.Name) Finding {
-	fix := "if one is a clone of the other, run weir usage shard --database CLONE --copied-at TIME, or take a mere copy off the list"
+	fix := "if one database is a clone of the other and should bill too, " +
+		"run weir usage shard --database CLONE --copied-at TIME. " +
+		"If the clone shouldn't bill, remove it from the setting databases"
 	if *n.Name == "" {
-		fix += "; if neither is, run weir usage shard --database " + label + " --separate"
+		fix += ". If neither is a clone, run weir usage shard --database " + label + " --separate"
 	}
 	return finding("name", Fail, fix,
-		"%s and %s have the same name, so their windows would get the same identifiers: relays hold them", other, label)
+		"%s and %s have the same internal name, so their usage would be sent with the same identifiers (idempotency keys), "+
+			"and some would be ignored as repeats. Relays hold that usage unbilled", other, label)
 }

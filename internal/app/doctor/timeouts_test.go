@@ -32,7 +32,7 @@ SELECT id, 1, now(), 1, $2::real, true, $3, 'hook', 'r', $4 FROM generate_series
 		db.Exec(t, attempts, tt.accepted, tt.seconds, "accepted", "")
 		d := &Doctor{Config: &config.Config{}, db: pool, migrated: true}
 		d.timeouts(t.Context(), "hook", exporter.Limits{Initial: 3, Timeout: 15 * time.Second})
-		if (len(d.findings) > 0) != tt.advises || tt.advises && !strings.Contains(d.findings[0].Fix, "timeout to 1m0s, and its concurrency") {
+		if (len(d.findings) > 0) != tt.advises || tt.advises && !strings.Contains(d.findings[0].Fix, "timeout to 1m,") {
 			t.Errorf("%s: %+v", name, d.findings)
 		}
 	}

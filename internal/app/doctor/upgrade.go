@@ -75,7 +75,8 @@ func (u *Upgrade) findings() (found []Finding) {
 		return found
 	}
 	fix := "stop all relays, run weir migrate up and weir migrate roles as the owner of the schema and of any followed tables, " +
-		"and start the new relays: see docs/upgrading.md. Before that, read in CHANGELOG.md the steps that weir can't see"
+		"and start the new relays: see docs/upgrading.md. Before that, read CHANGELOG.md for the upgrade steps that " +
+		"weir can't detect"
 	if len(u.Steps) > 0 {
 		fix = "take the steps above. Then " + fix
 	}

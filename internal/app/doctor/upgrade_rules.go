@@ -40,49 +40,68 @@ type finder func(context.Context, installation) ([]string, error)
 
 // upgradeRules has every step whose condition weir can see. The others are in CHANGELOG.md.
 var upgradeRules = []upgradeRule{
-	{release11, lanesWith("stripe.stream", "false"), "lane %s has stream: false, as the manual of 0.11.0 had",
-		"delete that line, so that what would wait goes to Stripe's stream. Keep it only to send nothing there"},
-	{release12, triedByOtherRoute, "lane %s has unsettled items that were tried with another value of stream, and could be billed twice",
-		"don't change stream to or from true until those are sent, and weir queue lists no uncertain item"},
-	{release11, lanesWith("stripe.rate", ""), "lane %s has a rate, and one relay now sends for all",
-		"if you have divided the rate among a database's relays, write the whole"},
-	{release11, lanesThat(rejectsLater), "lane %s has an order, so a refused item now keeps its place until its attempts end",
-		"to reject it at once as before, write reject_statuses: [400, 413, 422]"},
+	{release11, lanesWith("stripe.stream", "false"), "lane %s has stream: false, which the manual of 0.11.0 advised",
+		"delete that line, so that events beyond Stripe's rate limits go to its meter event stream instead of waiting. " +
+			"Keep the line only if weir must never use that stream"},
+	{release12, triedByOtherRoute, "lane %s has unfinished items that were first tried with another value of the setting " +
+		"stream, and could be billed twice",
+		"don't change stream to or from true until those items are sent, and weir queue lists no uncertain item"},
+	{release11, lanesWith("stripe.rate", ""), "lane %s has a rate, and now only one relay at a time sends to Stripe",
+		"if you have divided the rate among a database's relays, set it to the total"},
+	{release11, lanesThat(rejectsLater), "lane %s has an order, so an item that the receiver refuses is now retried until its " +
+		"attempts are used up, and later items of its order_key wait",
+		"to reject such an item at once as before, write reject_statuses: [400, 413, 422]"},
 	{release11, lanesThat(ordersByDefault), "lane %s sends to a FIFO queue, and now has order: per_key",
 		"to keep no order as before, write order: best_effort"},
-	{release11, lanesThat(logsInWithoutTLS), "lane %s logs in at another host, which now takes TLS",
+	{release11, lanesThat(logsInWithoutTLS), "lane %s logs in at a broker on another host, for which weir now requires TLS",
 		"turn TLS on at the broker, or write tls: false if you trust the network"},
-	{release11, metersThat(lacksRepeat), "meter %s doesn't say repeat, which new databases need",
-		"add repeat: false. If its rows are levels such as seats, add repeat: true: a period without a change has billed nothing"},
-	{release11, metersThat(sharesLevel), "meter %s shares an event that bills only its last value, so its usage will wait",
-		"give each meter its own event, or record them under one meter"},
-	{release11, removedLevels, "the time-weighted meter %s has levels but no settings, so they will be held",
-		"put it back to bill them, or run weir usage end-levels after the upgrade"},
-	{release11, zonelessTables, "usage.tables.%s has a time without a zone, so new databases need time_zone",
-		"add time_zone: UTC, which is how weir has read it, or the zone in which it is written"},
-	{release11, unmatchedRows, "rows of subscriptions.%s that meet no item's where will stay pending, with the later rows of their order_key",
-		"if they are meant to go unsent, set unmatched: skip"},
+	{release11, metersThat(lacksRepeat), "meter %s lacks the setting repeat, which is now required in new databases",
+		"add repeat: false. If its rows are levels such as seats, add repeat: true instead. Without that, " +
+			"a billing period in which the level doesn't change bills nothing"},
+	{release11, metersThat(sharesLevel), "meter %s shares its event with another meter, " +
+		"but the provider bills only that event's last value, so its usage will be held unbilled",
+		"give each meter its own event, or record their usage under one meter"},
+	{release11, removedLevels,
+		"the time-weighted meter %s still has levels but is no longer in the settings, so its levels will be held unbilled",
+		"put the meter back to bill them, or end them with weir usage end-levels after the upgrade"},
+	{release11, zonelessTables,
+		"usage.tables.%s has a date or time column without a time zone, for which new databases require the setting time_zone",
+		"add time_zone: UTC, which weir has assumed so far, or the zone in which the column is written"},
+	{release11, unmatchedRows, "rows of subscriptions.%s that match the where condition of no item will stay pending, " +
+		"and so will later rows with the same order_key",
+		"if such rows aren't meant to be sent, set unmatched: skip"},
 	{release11, rowsOf(otherMappingsSQL), "a producer writes the mapping_version %s, and the column now defaults to '1'",
-		"keep writing exactly that, or a repeated event is billed twice"},
+		"keep writing exactly that value, or a repeated event is billed twice"},
 	{release11, futureCorrections, "the quarantined item %s takes back usage that is dated in the future",
 		"abandon it, together with the item that it corrects"},
-	{release11, outdatedCitus, "the function %s of weir_citus is of another release",
+	{release11, outdatedCitus, "the function %s of weir_citus is from another release",
 		"run weir migrate citus again after the migration"},
 
-	{release12, keepsLeast, "lane %s has keep: 36d, as the manual had",
-		"delete that line, so that a disputed invoice still has its events: packed items are small"},
-	{release12, unnamedLanes, "lane %s bills live without a home", home.NameAdvice},
-	{release12, rowsOf(foreignKeysSQL), "the foreign key %s refers to weir's items, so none would be packed", "drop it"},
-	{release12, rowsOf(readersSQL), "the view %s reads weir.outbox or weir.deliveries, which will lack packed items",
-		"let it read weir.items after the migration, if it needs finished usage"},
-	{release12, tablesWithDeletions, "rows of usage.tables.%s get deleted, and a new row for the same tenant and time will wait for an answer",
-		"set reinserted: adds or replaces. Otherwise weir asks, also about what it has taken back there"},
-	{release12, metersThat(lacksSameKey), "the time-weighted meter %s has dimensions, and a key that enters a second series will wait",
-		"set same_key: moves, or adds if both levels are owed, as for replicas"},
-	{release12, metersThat(billsUnvouchedRows), "meter %s has since, and those rows will wait because another job may have reported them",
-		"if none has, write shadow: false in the meter"},
-	{release12, rowsOf(innerJoinsSQL), "the view %s has an inner join, and rows without a partner will be noted as dropped",
-		"to skip them on purpose, write LEFT JOIN and a WHERE. Otherwise have them read again with weir.bill_escaped(VIEW, 'dropped')"},
+	{release12, keepsLeast, "lane %s has keep: 36d, which an earlier manual advised",
+		"delete that line, so that you can still look up the events of a disputed invoice. " +
+			"weir now compresses finished items, so they take little space"},
+	{release12, unnamedLanes, "lane %s bills in live mode, but the setting home is missing", home.NameAdvice},
+	{release12, rowsOf(foreignKeysSQL),
+		"the foreign key %s refers to weir's items, so weir couldn't pack (compress) any finished items", "drop the foreign key"},
+	{release12, rowsOf(readersSQL), "the view %s reads weir.outbox or weir.deliveries, " +
+		"which will no longer have the finished items that weir has packed (compressed)",
+		"if the view needs finished usage items, let it read weir.items after the migration"},
+	{release12, tablesWithDeletions, "rows of usage.tables.%s get deleted, and a new row for the same tenant and time will be " +
+		"held until you say whether it replaces the deleted row",
+		"set reinserted: adds to bill both rows, or reinserted: replaces to bill only the new one. Otherwise weir asks you, " +
+			"also about usage of that table that it has already taken back"},
+	{release12, metersThat(lacksSameKey),
+		"the time-weighted meter %s has dimensions, and usage will be held if the same key gets a level with other dimensions",
+		"set same_key: moves if the new level replaces the earlier one, or same_key: adds if both levels are owed, " +
+			"as for replicas"},
+	{release12, metersThat(billsUnvouchedRows),
+		"meter %s bills a table's existing rows (the setting since), and those rows will be held because another job may have " +
+			"reported them",
+		"if no other job has reported them, write shadow: false in the meter"},
+	{release12, rowsOf(innerJoinsSQL),
+		"the view %s has an inner join, and weir will report rows without a match in that join as dropped",
+		"to skip them on purpose, write LEFT JOIN and a WHERE. Otherwise have weir read them again with " +
+			"weir.bill_escaped(VIEW, 'dropped')"},
 }
 
 // installation is the settings and the database that an upgrade begins with.

@@ -21,7 +21,8 @@ func (d *Doctor) usage(ctx context.Context) {
 		return
 	}
 	if len(missing) > 0 {
-		d.add(check, Fail, "GRANT them to the relay's role: see docs/operate/roles.md", "the role lacks %s", strings.Join(missing, ", "))
+		d.add(check, Fail, "GRANT these privileges to the relay's role: see docs/operate/roles.md", "the role lacks %s",
+			strings.Join(missing, ", "))
 		return
 	}
 	d.series()
@@ -44,7 +45,7 @@ func (d *Doctor) tables(ctx context.Context) {
 		return
 	}
 	for _, setting := range differences {
-		d.add(check, Fail, follow.MigrateUp, "the database differs from %s", setting)
+		d.add(check, Fail, follow.MigrateUp, "the database differs from the setting %s", setting)
 	}
 	faults, _ := follow.ReadFaults(ctx, d.db) // the inspection reports an error, and the problems
 	for _, warning := range faults.Warnings {

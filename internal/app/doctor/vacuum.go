@@ -2,8 +2,8 @@ package doctor
 
 import (
 	"context"
-	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count"
 )
 
@@ -37,7 +37,7 @@ SELECT current_setting('autovacuum')::bool,
 // standbyReaders says if retention and new partitions wait for a reader on a standby.
 func (d *Doctor) standbyReaders(ctx context.Context) {
 	if since, err := count.WaitsForStandby(ctx, d.db); err == nil && !since.IsZero() { // a role needn't be able to read it
-		d.add("standbys", Note, "", "since %s a standby's feedback shows an old reader, so weir removes and adds no partitions "+
-			"of weir.usage, for 12 hours at most", since.UTC().Format(time.RFC3339))
+		d.add("standbys", Note, "", "since %s, a standby's feedback shows a long-running transaction there. Until it ends, "+
+			"weir neither removes nor adds partitions of weir.usage, but waits for 12 hours at most", units.Time(since))
 	}
 }

@@ -15,6 +15,7 @@ func (d *Doctor) verifyingRole(ctx context.Context) {
 	}
 	if missing, err := d.lacks(ctx, needsAfterwards); err == nil && len(missing) > 0 { // the check of privileges reports an error
 		d.add("verification", Warn, "run weir migrate roles, or set reconcile.enabled to false",
-			"what %s counts isn't verified, since the role lacks %s", d.Config.Provider(""), strings.Join(missing, ", "))
+			"weir can't verify that %s counts the usage that was sent, since the role lacks %s",
+			d.Config.Provider(""), strings.Join(missing, ", "))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -30,7 +31,8 @@ func (d *Doctor) wraparound(ctx context.Context) {
 	err := fetch.Rows(ctx, d.db, "read the ages of ids", oldIDsSQL, idsWarn).Each([]any{&kind, &database, &age}, func() error {
 		d.add(check, Warn, fmt.Sprintf("end old transactions, also those in pg_prepared_xacts, drop replication slots that nobody reads, "+
 			"and run VACUUM as a superuser in database %s", pgx.Identifier{database}.Sanitize()),
-			"the %s ids of database %s are near wraparound: within %d million more, the server refuses all writes", kind, database, (idsMost-age)/1e6)
+			"the %s ids of database %s are near wraparound: after %d million more ids, the server refuses all writes",
+			kind, database, (idsMost-age)/1e6)
 		return nil
 	})
 	d.failed(check, err)
