@@ -47,15 +47,16 @@ func checkBackups(ctx context.Context, db Queryer, o Options) error {
 	}
 	if len(refused) > 0 {
 		names, statements := readerGrant(refused)
-		return fmt.Errorf("nothing was changed, because pg_dump would then fail for %s, which can dump this database today."+
+		return fmt.Errorf("nothing was changed, because pg_dump would then fail for %s, "+
+			"which can dump this database today but couldn't read weir's new tables."+
 			"\nTo back up weir's tables too, run this as an administrator:\n  %s\nThen run weir migrate up again, and weir migrate roles. "+
-			"If no backup runs as that role, or it has --exclude-schema=weir, add --allow-unreadable instead",
+			"If no backup runs as that role, or your backup uses --exclude-schema=weir, add --allow-unreadable instead",
 			names, strings.Join(statements, "\n  "))
 	}
 	if len(warned) > 0 && o.Warning != nil {
 		names, statements := readerGrant(warned)
-		o.Warning(fmt.Sprintf("pg_dump can't read the schema weir as %s. If your backups run as that role, run weir migrate "+
-			"roles after this: %s", names, strings.Join(statements, " ")))
+		o.Warning(fmt.Sprintf("pg_dump can't read the schema weir as %s. If your backups run as that role, "+
+			"run these statements, and then weir migrate roles: %s", names, strings.Join(statements, " ")))
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ SELECT coalesce(string_agg(nodename || ':' || nodeport, ', ' ORDER BY groupid), 
 	if err != nil || workers == "" {
 		return err
 	}
-	return fmt.Errorf("this is the coordinator of a Citus cluster, where a crash could keep your rows and lose their usage: "+
-		"list its workers (%s) under databases instead, as examples/citus/README.md shows", workers)
+	return fmt.Errorf("this is the coordinator of a Citus cluster, where a crash could commit your rows but lose the usage "+
+		"that was recorded with them. List its workers (%s) under the setting databases instead, "+
+		"as examples/citus/README.md shows", workers)
 }

@@ -40,7 +40,7 @@ func (l *lock) Lock(ctx context.Context, db *sql.DB) error {
 			l.waiting(holder)
 		}
 		if wait.For(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("another session has locked table %s: %s: wait until it has finished, or end it with "+
+			return fmt.Errorf("another session has locked table %s (%s): wait until it has finished, or end it with "+
 				"pg_terminate_backend: %w", versions, told, context.Cause(ctx))
 		}
 	}
@@ -64,7 +64,7 @@ func holderOf(ctx context.Context, db *sql.DB) (holder string, err error) {
 	err = db.QueryRowContext(ctx, `
 SELECT format('pid %s, role %s, application %s, since %s', l.pid, coalesce(r.rolname::text, 'unknown'),
               coalesce(nullif(a.application_name, ''), 'unknown'),
-              coalesce(to_char(a.xact_start, 'YYYY-MM-DD HH24:MI:SS "UTC"'), 'unknown'))
+              coalesce(to_char(a.xact_start, 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'unknown'))
   FROM pg_locks l
   LEFT JOIN pg_stat_activity a ON a.pid = l.pid
   LEFT JOIN pg_roles r ON r.oid = a.usesysid

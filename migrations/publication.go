@@ -72,7 +72,7 @@ func Renamed(ctx context.Context, db Queryer) (fix string, err error) {
 func refuseRenamed(ctx context.Context, db Queryer) error {
 	fix, err := Renamed(ctx, db)
 	if fix != "" {
-		return fmt.Errorf("weir's tables have another name or schema now: %s", fix)
+		return fmt.Errorf("somebody has renamed or moved weir's tables. Undo that with: %s", fix)
 	}
 	return err
 }

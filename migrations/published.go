@@ -87,13 +87,15 @@ func refusal(refused []sweeping) error {
 		section("EXCEPT can't name a table before it exists. As a superuser, publish only your own tables for now:", before...)
 		section("Then run weir migrate up again. After that, publish all tables except weir's:", after...)
 		if hasSequences {
-			section("ALL SEQUENCES will include weir's. Before a subscriber refreshes, run there what this query prints here:",
+			section("ALL SEQUENCES will include weir's sequences. Before a subscriber refreshes, run this query here, "+
+				"and run its output on the subscriber:",
 				copySequencesSQL)
 		}
 		text.WriteString("\n")
 	}
-	return fmt.Errorf("nothing was changed, because the publication %s would include weir's tables, and a subscriber "+
-		"stops if it lacks one.%sIf all consumers accept new tables, add --allow-published instead", namesOf(refused), &text)
+	return fmt.Errorf("nothing was changed, because the publication %s would include weir's tables, "+
+		"and a subscriber stops replicating if it lacks one of them.%sIf all consumers accept new tables, "+
+		"add --allow-published instead", namesOf(refused), &text)
 }
 
 // narrow returns the statements after which the publication leaves out the schema weir.

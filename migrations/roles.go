@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5"
+
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
@@ -111,7 +112,7 @@ func mayGrant(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	if !owns {
-		return fmt.Errorf("only the schema's owner may: connect as %s", owner)
+		return fmt.Errorf("only the schema's owner may grant them: connect as %s", owner)
 	}
 	if _, err := tx.Exec(ctx, `LOCK TABLE `+versions+` IN SHARE UPDATE EXCLUSIVE MODE`); err != nil {
 		return err

@@ -47,8 +47,8 @@ func (s session) run(ctx context.Context, o *Options, statements ...string) erro
 		for _, statement := range statements {
 			_, err := s.db.ExecContext(ctx, statement)
 			if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "2BP01" {
-				return fmt.Errorf("an object that this migration drops is in use (%s): drop what uses it, migrate, "+
-					"and create that again: %w", sanitize.Line(pg.Detail), err)
+				return fmt.Errorf("an object that this migration drops is in use (%s): drop your dependent objects, migrate, "+
+					"and then create them again: %w", sanitize.Line(pg.Detail), err)
 			}
 			if err != nil {
 				return err
@@ -84,7 +84,8 @@ func suitable(version int, encoding string) error {
 		return fmt.Errorf("the server is Postgres %d; weir needs 15 or newer, whose publications have column lists: upgrade the server", version/10000)
 	}
 	if encoding != "UTF8" {
-		return fmt.Errorf("the database's encoding is %s; identities are hashes of UTF-8: create the database with ENCODING 'UTF8'", encoding)
+		return fmt.Errorf("the database's encoding is %s, but weir needs UTF8: create the database with ENCODING 'UTF8'",
+			encoding)
 	}
 	return nil
 }

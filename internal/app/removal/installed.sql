@@ -75,7 +75,7 @@ SELECT DISTINCT 'index', i.oid::regclass::text, '', '' -- goes with its column
   JOIN pg_class i ON i.oid = d.objid AND i.relkind IN ('i', 'I') AND NOT i.relispartition
  UNION ALL
 SELECT 'slot', slot_name, format('SELECT pg_drop_replication_slot(%L)', slot_name),
-       CASE WHEN slot_name = ANY ($2::text || $3::text[]) THEN '' ELSE 'only its name suggests weir' END
+       CASE WHEN slot_name = ANY ($2::text || $3::text[]) THEN '' ELSE 'only its name suggests that it belongs to weir' END
   FROM pg_replication_slots
  WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary
    AND (slot_name = ANY ($2::text || $3::text[]) OR slot_name LIKE '%weir%' AND NOT active)
@@ -85,11 +85,11 @@ SELECT 'role', rolname, statement,
             WHEN rolname = 'weir_stream' -- it has no privilege by which to tell
                  AND (EXISTS (SELECT FROM roles WHERE used)
                       OR EXISTS (SELECT FROM pg_replication_slots WHERE database <> current_database() AND slot_name LIKE '%weir%'))
-            THEN 'another database has weir'
-            WHEN owns THEN 'other objects belong to it, or name it'
+            THEN 'weir is also installed in another database'
+            WHEN owns THEN 'it owns other objects, or other objects refer to it'
             WHEN granted AND EXISTS (SELECT FROM pg_auth_members m JOIN pg_roles l ON l.oid = m.member WHERE m.roleid = r.oid AND l.rolname <> current_user)
             THEN 'its members get other privileges through it'
-            WHEN rolname IN (current_user, session_user) THEN 'this command runs as it'
+            WHEN rolname IN (current_user, session_user) THEN 'this command is connected as that role'
             WHEN NOT droppable THEN format('%I may not drop it, so have an administrator run %s afterwards', current_user, statement)
             ELSE '' END
   FROM roles r, LATERAL (
@@ -111,13 +111,13 @@ SELECT 'obstacle', format('process %s reads the slot %s', active_pid, slot_name)
   FROM pg_replication_slots
  WHERE database = current_database() AND slot_name = ANY ($2::text || $3::text[]) AND active
  UNION ALL
-SELECT DISTINCT 'obstacle', format('some of this belongs to %s', owner::regrole), '', 'connect as that role, or as a member of it'
+SELECT DISTINCT 'obstacle', format('some of the objects to remove belong to %s', owner::regrole), '', 'connect as that role, or as a member of it'
   FROM (SELECT nspowner FROM pg_namespace WHERE nspname = 'weir'
          UNION SELECT relowner FROM marks
          UNION SELECT pubowner FROM publications WHERE pubname = 'weir' OR NOT shared) o (owner)
  WHERE NOT pg_has_role(owner, 'USAGE')
  UNION ALL
-SELECT 'obstacle', 'the schema weir has tables, but no table weir.migrations', '', 'if it is weir''s, run DROP SCHEMA weir CASCADE, and then this command'
+SELECT 'obstacle', 'the schema weir has tables, but no table weir.migrations', '', 'if the schema is weir''s, run DROP SCHEMA weir CASCADE, and then this command again'
  WHERE EXISTS (SELECT FROM pg_class WHERE relnamespace = to_regnamespace('weir'))
    AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = to_regnamespace('weir') AND relname = 'migrations')
  ORDER BY 1, 2

@@ -228,8 +228,9 @@ func (r Remover) dropLocked(ctx context.Context, tx pgx.Tx, shown *Plan) error {
 	}
 	kinds := []string{"trigger", "publication", "schema", "column"}
 	if now.Refused || !slices.Equal(now.of(kinds...), shown.of(kinds...)) {
-		return errors.New("something has changed since the preview, so only the slot was dropped, which loses nothing: " +
-			"run the command again without --yes and --token")
+		return errors.New("the database has changed since the preview, so weir wasn't removed. " +
+			"Only the replication slot was dropped, which loses no data. Run the command again without --yes and --token, " +
+			"for a new preview")
 	}
 	// A table that inherits a column may have one of its own by that name, which is the next to go.
 	for drops := now.of(kinds...); len(drops) > 0; drops = now.of("column") {

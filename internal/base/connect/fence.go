@@ -25,8 +25,8 @@ func (fencedError) Error() string {
 }
 
 func (fencedError) Fix() string {
-	return "if another server has replaced it, make database.url lead there; otherwise find out why it was made " +
-		"read-only, such as a full disk. Relays go on by themselves once a server takes writes"
+	return "if another server is the primary now, point database.url at that server. Otherwise find out why this server was " +
+		"made read-only, such as a full disk. Relays continue by themselves once a server takes writes"
 }
 
 // readOnlyByDefaultSQL is the setting as the server, the database and the role have it: on or off. Until the transaction

@@ -59,8 +59,9 @@ var ErrStandby = errors.New("the server is a standby; weir waits for a primary")
 var ErrPooler = errors.New("a pooler stands between weir and the server")
 
 // errUnknownKeyword replaces the server's error, which names the keyword.
-var errUnknownKeyword = errors.New("the server doesn't know a keyword of the connection string, which isn't shown since it may be a part of the password: " +
-	"correct the keyword, or put the password in single quotes (in a URL, escape its special characters as %XX)")
+var errUnknownKeyword = errors.New("the server doesn't know a keyword of the connection string. The keyword isn't shown, " +
+	"since it may be a part of the password. Correct the keyword, or put the password in single quotes (in a URL, " +
+	"escape its special characters as %XX)")
 
 // passwordKeyword matches a password that isn't in quotes and that more keywords follow.
 var passwordKeyword = regexp.MustCompile(`(?is)password\s*=\s*[^'\s].*[\s&].*=`)
@@ -200,7 +201,7 @@ func hurried(ctx context.Context, err error) bool {
 const patience = 20
 
 // errHurried is returned if a role's own timeout ends the session before weir has reset it.
-var errHurried = errors.New("the role's own timeouts end the session")
+var errHurried = errors.New("a timeout that is set for the role ends the session before weir can turn it off")
 
 // persist connects, and tries again if a role's own timeout ends the session: some timeouts end more than the statement.
 func persist[C any](ctx context.Context, connect func() (C, error)) (C, error) {

@@ -3,12 +3,12 @@ package locks
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Transaction is an open transaction, of a session or prepared, for which others may wait.
@@ -31,7 +31,7 @@ func (t Transaction) String() string {
 		text += " has locked " + t.Table
 	}
 	if t.Age > 0 {
-		text += fmt.Sprintf(", open for %v", t.Age.Round(time.Second))
+		text += ", open for " + units.Age(t.Age)
 	}
 	return text
 }

@@ -40,7 +40,8 @@ func unanswered(err error) string {
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
 		return "the server's certificate has expired, or this machine's clock is wrong: renew the certificate"
 	case errors.As(err, &stranger):
-		return "this machine trusts no authority that signed the server's certificate: name the authority in {setting} with sslrootcert=FILE"
+		return "this machine doesn't trust the authority (CA) that signed the server's certificate: " +
+			"add sslrootcert=FILE to {setting}, with that authority's certificate"
 	case errors.As(err, &other):
 		return "the server's certificate is for another host name: use that name in {setting}"
 	case declinedTLS(err):
@@ -49,12 +50,12 @@ func unanswered(err error) string {
 	case errors.As(err, &name):
 		return "no address is known for the host: correct its name in {setting}, or fix the DNS"
 	case errors.As(err, &dial) && dial.Op == "dial":
-		return "check that the server runs and that {setting} names it: weir config show says where the value comes from; " +
-			"if the server has stopped, its log says why, such as a full disk"
+		return "check that the server runs, and that {setting} has its address (weir config show says where the value comes " +
+			"from). If the server has stopped, its log says why, such as a full disk"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "the connection was accepted, but nothing responds: first check that Postgres runs, since a pooler waits for it; " +
-			"otherwise it is a pooler that is paused or has no server connection left " +
-			"(SHOW POOLS in its console; RESUME, or raise its pool size), or a server that hangs"
+		return "the connection was accepted, but nothing responds. First check that Postgres runs and doesn't hang. " +
+			"If a pooler is in between, it may be paused or have no server connection left: run SHOW POOLS in its console, " +
+			"and then RESUME it or raise its pool size"
 	}
 	return ""
 }
@@ -130,7 +131,7 @@ func poolerFix(err error) string {
 	case Is(err, "08P01") && NoConnectionLeft(err):
 		return "the server has no connection left for the pooler: raise max_connections, or the CONNECTION LIMIT that the error names"
 	case poolerSays(err, "server login has been failing"):
-		return "the pooler can't log in at the server: its log says why"
+		return "the pooler can't log in at the server: the pooler's log says why"
 	}
 	return ""
 }

@@ -12,8 +12,10 @@ import (
 // fixes lists what to do about Postgres errors, by SQLSTATE or its class. If one SQLSTATE has several causes, the
 // server's routine tells them apart, since messages are translated. The first match counts.
 var fixes = []struct{ state, routine, fix string }{
-	{"", replicaIdentity, "a publication, or the replica identity of the table, forbids updates: weir doctor names it, with the statement that fixes it"},
-	{"3F000", "", "the schema weir doesn't exist: run weir migrate up, which creates it, or names the schema that was renamed"},
+	{"", replicaIdentity, "a publication, or the replica identity of the table, forbids updates: weir doctor names the cause, " +
+		"and the statement that fixes it"},
+	{"3F000", "", "the schema weir doesn't exist: run weir migrate up, which creates it. If the schema was renamed, " +
+		"that command says how to rename it back"},
 	{"42P01", "", "the schema weir is missing or old: run weir migrate up"},
 	{"42703", "", "the schema weir has another version than this program: weir migrate status shows both. If the schema is older, run weir migrate up"},
 	{"42883", "", "the schema weir is older than this program: run weir migrate up"},
@@ -21,28 +23,36 @@ var fixes = []struct{ state, routine, fix string }{
 	{duplicateStatement, "", unkeptStatement},
 	{"0A000", checksCachedPlan, changedResult},
 	{"42501", "CheckMyDatabase", "GRANT CONNECT ON DATABASE {database} TO {role}"},
-	{"42501", "InitPostgres", "ALTER ROLE {role} REPLICATION, or GRANT it the provider's role for that (rds_replication, azure_replication …); better one that does " +
-		"nothing else: CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD '…', named in database.replication_url"},
+	{"42501", "InitPostgres", "ALTER ROLE {role} REPLICATION, or on a managed server GRANT it the replication role " +
+		"(rds_replication, azure_replication …). A separate role is safer: CREATE ROLE weir_stream LOGIN REPLICATION PASSWORD " +
+		"'…', and use it in database.replication_url"},
 	{"42501", "set_config_option", unfired},
 	{"42501", "set_config_with_handle", unfired}, // since Postgres 16
-	{"42501", "", "the role lacks a privilege: to act on items or lanes, connect as a member of weir_operator; " +
-		"weir doctor says which a relay's role lacks, docs/operate/roles.md what a producer's needs"},
-	{"28P01", "", "the password is wrong or has expired, the server doesn't say which: correct the user and password in {setting}, or ALTER ROLE {role} VALID UNTIL 'infinity'"},
+	{"42501", "", "the role lacks a privilege. To change items or lanes, connect as a member of weir_operator. " +
+		"For a relay's role, weir doctor lists the missing privileges. For your application's role, see docs/operate/roles.md"},
+	{"28P01", "", "the password is wrong or has expired (the server doesn't say which): " +
+		"correct the user and password in {setting}, or ALTER ROLE {role} VALID UNTIL 'infinity'"},
 	{"28000", "InitializeSessionUserId", "ALTER ROLE {role} LOGIN, or correct {setting} if there is no such role"},
 	{"28", "", "the server refuses this role or address: correct {setting}, or let role {role} into database {database} in pg_hba.conf"},
 	{"3D000", "", "correct the database in {setting}: no database has this name"},
-	{"53100", "", "the server's disk is full: free some of it, and see weir slot status for what the slot keeps"},
-	{"53300", "CheckMyDatabase", "the database has a limit of its own: ALTER DATABASE {database} CONNECTION LIMIT -1, or a higher one"},
-	{"53300", "InitializeSessionUserId", "the role has a limit of its own: ALTER ROLE {role} CONNECTION LIMIT -1, or a higher one"},
+	{"53100", "", "the server's disk is full: free some space. weir slot status shows how much WAL the server keeps for " +
+		"weir's replication slot"},
+	{"53300", "CheckMyDatabase",
+		"the database has a limit of its own: ALTER DATABASE {database} CONNECTION LIMIT -1, or set a higher limit"},
+	{"53300", "InitializeSessionUserId",
+		"the role has a limit of its own: ALTER ROLE {role} CONNECTION LIMIT -1, or set a higher limit"},
 	{"53300", "", "the server has no connection left: raise max_connections, or close connections"},
-	{"55000", "CheckMyDatabase", "from another database: ALTER DATABASE {database} ALLOW_CONNECTIONS true"},
+	{"55000", "CheckMyDatabase", "the database accepts no connections. Connect to another database, " +
+		"and run ALTER DATABASE {database} ALLOW_CONNECTIONS true"},
 	{"57P03", "", "the server is starting or stopping: try again in a moment; if it lasts, read the server's log: a full disk keeps it from starting"},
 	{"54000", "GetNewTransactionId", wraparound},
 	{"54000", "GetNewMultiXactId", wraparound},
 	{"25006", "", "this is a standby or a read-only session: connect to the primary"},
-	{waitedTooLong, "", "the process stood still in a transaction, so the server ended that: check whether it was frozen, or short of CPU"},
-	{"55006", "", "it is in use: stop the relay that holds it first"},
-	{"55P03", "", "another transaction has it locked: weir doctor names it, with the statement that ends it"},
+	{waitedTooLong, "", "weir's process was idle in a transaction for too long, so the server ended the session: " +
+		"check whether the process was frozen, or short of CPU"},
+	{"55006", "", "the slot or other object is in use: first stop the relay that uses it"},
+	{"55P03", "",
+		"another transaction holds a lock that weir needs: weir doctor names that transaction, and the statement that ends it"},
 	{"23", "", "a constraint refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
 	{"P0", "", "a trigger or function refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
 }
@@ -50,7 +60,8 @@ var fixes = []struct{ state, routine, fix string }{
 const wraparound = "the server has run out of transaction ids: weir doctor names the database to vacuum"
 
 // unfired is what to do if the role may not set session_replication_role, the only privileged setting that weir sets.
-const unfired = "a setting switches off triggers, and only a superuser may change it: ALTER DATABASE {database} RESET session_replication_role, " +
+const unfired = "session_replication_role is set so that triggers don't fire, and weir may not change it. As a superuser, " +
+	"run ALTER DATABASE {database} RESET session_replication_role, " +
 	"and ALTER ROLE {role} RESET session_replication_role"
 
 // rowSecurity is the server's routine that reports a policy that would hide rows. The SQLSTATE is the same as for a
@@ -82,15 +93,17 @@ func Fix(err error) string {
 		return fix
 	}
 	if IsRowSecurity(err) {
-		return "row security would hide items from weir: if the table is yours, ALTER ROLE … BYPASSRLS for the owner of the view or function that reads it; " +
-			"if it is weir's, ALTER TABLE … NO FORCE and DISABLE ROW LEVEL SECURITY, or give BYPASSRLS to the relay's role"
+		return "row security would hide rows from weir. If the table is yours, ALTER ROLE … BYPASSRLS for the owner of the " +
+			"view or function that reads it. If the table is weir's, ALTER TABLE … NO FORCE and DISABLE ROW LEVEL SECURITY, " +
+			"or give BYPASSRLS to the relay's role"
 	}
 	if pg.Code == "53300" && strings.Contains(pg.Message, "max_wal_senders") { // the routine is that of max_connections
 		return "raise max_wal_senders and restart the server, or stop another replication client"
 	}
 	// weir's functions come with its schema. What they miss is the application's, whose queries they run.
 	if Is(err, "3F000", "42P01", "42703", "42883") && pg.InternalQuery != "" && !strings.Contains(pg.Message, "weir") {
-		return "a query names something that was renamed or dropped: correct what weir doctor names, and run weir migrate up"
+		return "one of your queries or views uses a table, column or function that was renamed or dropped. " +
+			"Correct the one that weir doctor names, and run weir migrate up"
 	}
 	for _, m := range fixes {
 		if strings.HasPrefix(pg.Code, m.state) && (m.routine == "" || m.routine == pg.Routine) {

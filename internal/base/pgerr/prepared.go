@@ -18,8 +18,9 @@ const (
 const (
 	unkeptStatement = "the pooler doesn't keep prepared statements: set PgBouncer's max_prepared_statements to 500, " +
 		"or remove default_query_exec_mode from {setting}"
-	changedResult = "a type has changed under a prepared statement: try again, as relays do by themselves. " +
-		"Behind PgBouncer, first run RECONNECT in its console, and restart the relays so that they keep their plans again"
+	changedResult = "a column's type has changed since a statement was prepared: try again, as relays do by themselves. " +
+		"If you use PgBouncer, first run RECONNECT in its console. Then restart the relays, " +
+		"so that they use prepared statements again"
 )
 
 // BadPreparedStatement reports whether a session lacks a prepared statement, has it twice, or has an outdated one.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // ClockMost is how far the database's clock may be from the provider's. Beyond it money is at stake: usage is billed in
@@ -34,18 +35,18 @@ func (e *ClockError) Matters() bool {
 }
 
 func (e *ClockError) Error() string {
-	format := "the database's clock is %v behind %s: usage stamped by it is billed in an earlier hour"
+	format := "the database's clock is %s behind %s, so usage that gets its time from the database is billed in an earlier hour"
 	if e.Ahead > 0 {
-		format = "the database's clock is %v ahead of %s: usage stamped by it is billed in a later hour, " +
-			"and beyond 5 minutes kept back until its time comes"
+		format = "the database's clock is %s ahead of %s, so usage that gets its time from the database is billed in a later " +
+			"hour. Usage that is dated over 5 minutes ahead isn't sent until that time"
 	}
 	if e.Peaks && e.Ahead > 0 {
-		format = "max and unique may be billed twice at a change of price: " + format
+		format += ". When a price changes, max and unique meters may be billed twice"
 	}
-	return fmt.Sprintf(format, e.Ahead.Abs().Round(time.Second), e.Of)
+	return fmt.Sprintf(format, units.Age(e.Ahead.Abs().Round(time.Second)), e.Of)
 }
 
 // Fix returns what to do.
 func (e *ClockError) Fix() string {
-	return "set the clock of the database's server, or of the other, whichever is wrong, and run a time service on both"
+	return "correct the clock that is wrong, and run a time service such as NTP on the database's server and on weir's machines"
 }

@@ -40,12 +40,14 @@ func Unacknowledged(ctx context.Context, db fetch.Writer) (waits time.Duration, 
 type UnacknowledgedError struct{ Standbys string }
 
 func (e *UnacknowledgedError) Error() string {
-	return fmt.Sprintf("commits wait for a synchronous standby, weir's and every producer's: synchronous_standby_names is %s", literal(e.Standbys))
+	return fmt.Sprintf("commits wait for a synchronous standby, which blocks both weir and your application: "+
+		"synchronous_standby_names is %s", literal(e.Standbys))
 }
 
 // Fix returns what to do.
 func (e *UnacknowledgedError) Fix() string {
-	return "bring the standby back, or ALTER SYSTEM SET synchronous_standby_names to those that are there, and SELECT pg_reload_conf()"
+	return "bring the standby back, or ALTER SYSTEM SET synchronous_standby_names to the standbys that are running, " +
+		"and SELECT pg_reload_conf()"
 }
 
 func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }

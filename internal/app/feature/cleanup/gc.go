@@ -33,11 +33,11 @@ func gcCommand() *kit.Command {
 		Short: "Remove items that finished long ago",
 		Long: `Remove items that were confirmed or abandoned longer ago than --keep. If you don't reconcile, no
 item is ever confirmed: add --include-accepted to remove accepted items too. All other items stay.
-Items that a relay has packed go a pack at a time, once all of that pack's items may go.
+Relays compress finished usage items into packs. A pack is removed once all of its items qualify.
 
 While an item exists, enqueueing it again changes nothing. After its removal, weir keeps only its
-identity. If it is enqueued again, it is quarantined with the reason "removed". Stripe
-accepts events that are up to 35 days old, so --keep must be at least 36 days.
+identity (unique key). If the item is then enqueued again, it is quarantined with the reason
+"removed". Stripe accepts events that are up to 35 days old, so --keep must be at least 36 days.
 
 gc also removes the records of Stripe's error reports from weir.inbox, after at least 36 days:
 Stripe may repeat a report for 30 days. For your own consumers, see weir inbox prune.
@@ -58,8 +58,9 @@ that have finished since. In a script: weir gc --yes --token "$(weir gc --json |
 				return action.Inputf("--keep %s: must not be negative", keep)
 			}
 			if r.Keep < config.LeastKeep && !force {
-				return action.Inputf("--keep %s: Stripe accepts events that are up to 35 days old, so an item that a producer enqueues again would need a person: "+
-					"use 36d or more, or add --force if no producer does that", keep)
+				return action.Inputf("--keep %s: Stripe accepts events that are up to 35 days old, "+
+					"and if your application enqueued a removed item again, weir would quarantine it for you to resolve. "+
+					"Use 36d or more, or add --force if your application never enqueues an item again that late", keep)
 			}
 			if list && a.Action.Yes {
 				return action.Inputf("--list removes nothing: use either --list or --yes")

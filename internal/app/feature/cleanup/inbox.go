@@ -151,7 +151,8 @@ func keepsOf(db *admin.Database, consumers []string, keep time.Duration) (map[st
 			return nil, action.Inputf("consumer %q is not in inbox.consumers: add --keep", name)
 		}
 		if repeats := db.Settings.Repeats(name); keeps[name] <= repeats {
-			return nil, action.Inputf("--keep %s: a message of %q may come again for %s, and would take effect twice: lengthen it",
+			return nil, action.Inputf("--keep %s: consumer %q may receive a message again for up to %s, "+
+				"and would apply it twice if its record were gone. Choose a longer --keep",
 				units.Duration(keep), name, units.Duration(repeats))
 		}
 	}
