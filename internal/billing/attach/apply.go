@@ -30,7 +30,8 @@ func Apply(ctx context.Context, conn *pgx.Conn, p *Plan, done func(step string))
 			return false, err
 		})
 		if err != nil {
-			return fmt.Errorf("%s: %w\nThe steps before this one are done; the same command goes on from here", p.Table, err)
+			return fmt.Errorf("%s: %w\nThe earlier steps are done. Run the same command again to continue from this step",
+				p.Table, err)
 		}
 		done(step)
 	}

@@ -234,13 +234,13 @@ func TestAttachRefuses(t *testing.T) {
 	}{
 		{"public.nothing", nil, "there is no table public.nothing: write it with its schema"},
 		{"public.v", nil, "is a view without weir_xact"},
-		{"public.calls", nil, "public.calls has no column tenant_key: say which one it is, as in --map tenant_key=NAME"},
+		{"public.calls", nil, "public.calls has no column tenant_key: say which column to use instead, as in --map tenant_key=NAME"},
 		{"public.calls", map[string]string{"tenant_key": "account", "at": "day"}, "a timestamp is needed"},
 		{"public.calls", map[string]string{"tenant_key": "account", "value": "amount"}, "a number is needed"},
 		{"public.calls", map[string]string{"tenant_key": "account", "dimensions": "tags"}, "jsonb is needed"},
 		{"public.calls", map[string]string{"tenant_key": "acount"}, `column "acount" does not exist`},
-		{"public.calls", map[string]string{"tenant": "account"}, "tenant is no column of weir.usage"},
-		{"public.calls", map[string]string{"tenant_key": "account", "dimensions": "'{}'::jsonb", "dimensions.x": "tags"}, "keep one of them"},
+		{"public.calls", map[string]string{"tenant": "account"}, "tenant isn't a column of weir.usage"},
+		{"public.calls", map[string]string{"tenant_key": "account", "dimensions": "'{}'::jsonb", "dimensions.x": "tags"}, "dimensions and dimensions.NAME"},
 	} {
 		if _, err := With(t.Context(), fresh(t, db), tt.table, Options{Mapping: tt.mapping}); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %v: want %s, got %v", tt.table, tt.mapping, tt.want, err)

@@ -40,7 +40,7 @@ const unfollowSQL = `SELECT weir.configure(jsonb_build_object('tables', coalesce
 // what is left, unless that may be lost.
 func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) (*Plan, error) {
 	if !word.MatchString(source) {
-		return nil, fmt.Errorf("%s is no name of a source: weir usage status lists them", source)
+		return nil, fmt.Errorf("%s isn't a valid name of a source: weir usage status lists the sources", source)
 	}
 	view := "weir.source_" + source
 	step := "look at " + view
@@ -51,8 +51,8 @@ func Detach(ctx context.Context, db Queryer, source string, loseUncounted bool) 
 	if len(followed) > 0 {
 		unread, err := fetch.Value[bool](ctx, db, step, unreadableSQL, source)
 		if unread && !loseUncounted {
-			return nil, fmt.Errorf("the settings can't read some rows of %s: weir doctor says what to do; "+
-				"or add --lose-uncounted", source)
+			return nil, fmt.Errorf("the SQL in usage.tables fails for some rows of %s, so they aren't billed yet. Run weir "+
+				"doctor for the fix, or add --lose-uncounted to give those rows up", source)
 		}
 		sql := transaction("SET TRANSACTION ISOLATION LEVEL READ COMMITTED;", fmt.Sprintf(unfollowSQL, quoted(source)))
 		return &Plan{Source: source, Table: followed[0], Steps: []string{sql}}, err
@@ -64,14 +64,15 @@ SELECT to_regclass($1) IS NULL AND EXISTS (SELECT FROM weir.cursors WHERE source
 		return nil, err
 	}
 	if gone && !loseUncounted {
-		return nil, fmt.Errorf("%s is gone, so its last rows can't be counted: create it again, or add --lose-uncounted", view)
+		return nil, fmt.Errorf("the view %s is gone, so its last rows can't be counted: create it again, or add "+
+			"--lose-uncounted to give those rows up", view)
 	}
 	problem, err := fetch.Value[string](ctx, db, step, problemSQL, "source_"+source)
 	if err != nil {
 		return nil, err
 	}
 	if problem != "" && !loseUncounted {
-		return nil, fmt.Errorf("%s: %s; or add --lose-uncounted", view, problem)
+		return nil, fmt.Errorf("%s: %s. To detach anyway, and give up the uncounted rows, add --lose-uncounted", view, problem)
 	}
 	tables, err := fetch.Values[string](ctx, db, step, behindSQL, view)
 	if err != nil {

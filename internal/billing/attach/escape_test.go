@@ -92,10 +92,10 @@ func TestNoRowEscapes(t *testing.T) {
 		"truncated":          {partitioned, "", five + `TRUNCATE calls`, "10", "1 deleted", bill("deleted"), "15"},
 		"completed":          {plain, `INSERT INTO calls (value) VALUES (0)`, `UPDATE calls SET value = 900 WHERE value = 0`, "10", "1 changed", bill("changed"), "910"},
 		"unmarked":           {plain, "", `ALTER TABLE calls ALTER weir_xact SET DEFAULT '0';` + five, "10", "1 copied", `ALTER TABLE calls ALTER weir_xact SET DEFAULT pg_current_xact_id();` + bill("copied"), "15"},
-		"never final":        {plain, "", `INSERT INTO calls (value, weir_xact) VALUES (5, '1')`, "10", "no condition makes them final", `UPDATE calls SET weir_xact = DEFAULT WHERE weir_xact = '1'`, "15"},
+		"never final":        {plain, "", `INSERT INTO calls (value, weir_xact) VALUES (5, '1')`, "10", "no condition for final rows", `UPDATE calls SET weir_xact = DEFAULT WHERE weir_xact = '1'`, "15"},
 		"triggers disabled":  {plain, "", `ALTER TABLE calls DISABLE TRIGGER USER`, "10", "lacks weir's triggers", `SELECT weir.guard('source_calls')`, "10"},
-		"detached early":     {partitioned, "", five + `ALTER TABLE calls DETACH PARTITION calls_null`, "10", "has left the view", `INSERT INTO calls SELECT id, tenant_key, value, at, done, 'a', weir_xact FROM calls_null WHERE value = 5`, "15"},
-		"loaded apart":       {partitioned, load + `INSERT INTO calls (value) VALUES (0)`, `ALTER TABLE calls ATTACH PARTITION calls_b FOR VALUES IN ('b')`, "10", "came with rows", `UPDATE calls_b SET weir_xact = DEFAULT; SELECT weir.guard('source_calls')`, "15"},
+		"detached early":     {partitioned, "", five + `ALTER TABLE calls DETACH PARTITION calls_null`, "10", "no longer reads", `INSERT INTO calls SELECT id, tenant_key, value, at, done, 'a', weir_xact FROM calls_null WHERE value = 5`, "15"},
+		"loaded apart":       {partitioned, load + `INSERT INTO calls (value) VALUES (0)`, `ALTER TABLE calls ATTACH PARTITION calls_b FOR VALUES IN ('b')`, "10", "came with older rows", `UPDATE calls_b SET weir_xact = DEFAULT; SELECT weir.guard('source_calls')`, "15"},
 		"harmless":           {plain, "", five + `UPDATE calls SET note = 'x'; UPDATE calls SET value = 6 WHERE value = 5; DELETE FROM calls WHERE value = 10`, "16", "", "SELECT", "16"},
 		"moved":              {partitioned, "", five + `UPDATE calls SET note = 'a'`, "15", "", "SELECT", "15"},
 		"moved and changed":  {partitioned, `INSERT INTO calls (value) VALUES (0)`, `UPDATE calls SET note = 'a', value = 900 WHERE value = 0`, "10", "1 changed", bill("changed"), "910"},
@@ -172,7 +172,7 @@ func TestReplacedTableWithARest(t *testing.T) {
 	a.exec(`INSERT INTO calls (value) VALUES (10)`)
 	a.exec(replace + `INSERT INTO calls (value) VALUES (500); CREATE OR REPLACE VIEW weir.source_calls AS
 		SELECT tenant_key, 'calls' AS meter, value::numeric, at, '{}'::jsonb AS dimensions, NULL::text AS key, weir_xact AS xact FROM calls`)
-	a.shows("0", "calls_old has left the view")
+	a.shows("0", "no longer reads public.calls_old")
 	a.exec(`INSERT INTO calls SELECT * FROM calls_old`)
 	a.shows("510", "lacks weir's triggers")
 	a.attach(Options{})

@@ -53,12 +53,13 @@ func (t table) viewSQL(ctx context.Context, o Options) (view, at string, err err
 		case slices.Contains(columns, column):
 			given[column] = sql
 		default:
-			return "", "", fmt.Errorf("%s is no column of weir.usage: map %s, or dimensions.NAME", column, strings.Join(columns, ", "))
+			return "", "", fmt.Errorf("%s isn't a column of weir.usage: map %s, or dimensions.NAME",
+				column, strings.Join(columns, ", "))
 		}
 	}
 	if len(dimensions) > 0 {
 		if given["dimensions"] != "" {
-			return "", "", fmt.Errorf("dimensions is mapped, and single dimensions too: keep one of them")
+			return "", "", fmt.Errorf("--map has both dimensions and dimensions.NAME: use only one of the two forms")
 		}
 		given["dimensions"] = "jsonb_build_object(" + strings.Join(dimensions, ", ") + ")"
 	}
@@ -84,7 +85,8 @@ func (t table) viewSQL(ctx context.Context, o Options) (view, at string, err err
 		}
 		sql := cmp.Or(given[column], defaults[column])
 		if sql == "" {
-			return "", "", fmt.Errorf("%s has no column %s: say which one it is, as in --map %s=NAME", t.name, column, column)
+			return "", "", fmt.Errorf("%s has no column %s: say which column to use instead, as in --map %s=NAME",
+				t.name, column, column)
 		}
 		if sql, err = t.typed(ctx, column, sql, o); err != nil {
 			return "", "", err
@@ -146,7 +148,7 @@ func (t table) typed(ctx context.Context, column, sql string, o Options) (string
 	case kinds[column] == nil:
 		return sql + "::text", nil
 	case !ok:
-		return "", fmt.Errorf("%s: %s has another type: %s", column, sql, hints[column])
+		return "", fmt.Errorf("%s: %s has the wrong type: %s", column, sql, hints[column])
 	case column == "at":
 		return t.zoned(ctx, sql, from == pgtype.TimestamptzOID, o)
 	}

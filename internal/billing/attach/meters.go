@@ -148,8 +148,8 @@ func (t table) sharedFinal(ctx context.Context, other, final string) (string, er
 		}
 	}
 	if !slices.Equal(plans[0], plans[1]) {
-		return "", fmt.Errorf("a row of %s is final for all its meters at once, and the source %s says when: "+
-			"leave out --final, or give it that condition, %s. No meter counts a row that never meets it",
+		return "", fmt.Errorf("all meters of %s must share one --final condition, and the source %s already has one: leave "+
+			"out --final, or give it that condition, %s. No meter counts a row that never meets the condition",
 			t.name, other, cmp.Or(shared, "true"))
 	}
 	return shared, nil

@@ -93,7 +93,8 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	case t.kind == "v" && !t.column:
 		return nil, fmt.Errorf("%s is a view without weir_xact: add this column to its table and to the view, or attach the table", t.name)
 	case t.kind == "v" && !o.Since.IsZero():
-		return nil, fmt.Errorf("%s is a view, so --since can't mark its rows: set weir_xact to DEFAULT in the earlier rows of its table", t.name)
+		return nil, fmt.Errorf("%s is a view, so --since can't mark its rows: to bill earlier rows, set their weir_xact to "+
+			"DEFAULT in the view's table", t.name)
 	}
 	var was existing
 	if t.installed && len(t.lacks) == 0 { // the last step checks the name too, but by then the table is changed

@@ -25,8 +25,8 @@ func (t table) addMark(ctx context.Context, allowPublished bool) (string, error)
 	case err == nil, pg != nil && pg.Code == "42501": // the plan is for a role with more privileges
 		return transaction(check, add), nil
 	case pg != nil && pg.Code == "55000":
-		return "", fmt.Errorf("nothing was changed: %s\nThen repeat this command, with --allow-published "+
-			"if the column is to be published. A consumer that accepts new columns needs only that flag", pg.Message)
+		return "", fmt.Errorf("nothing was changed: %s\nThen repeat this command. If the new column is to be published, add "+
+			"--allow-published. If the publication's consumers accept new columns, that flag is all you need", pg.Message)
 	}
 	return "", fmt.Errorf("publications of %s: %w", t.name, err)
 }

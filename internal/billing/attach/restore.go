@@ -37,13 +37,14 @@ func (t table) lookUp(ctx context.Context, source string, o Options) (e existing
 	case sharer != "" && !o.Since.IsZero():
 		return e, t.sharedMarks(sharer)
 	case e.cursor && !t.column && o.Since.IsZero():
-		return e, fmt.Errorf("%s has lost weir_xact, so weir can't tell which of its rows are billed: add --since with the time of the first one that isn't", t.name)
+		return e, fmt.Errorf("%s has lost its column weir_xact, so weir can't tell which of its rows are billed: add --since "+
+			"with the time of the first unbilled row", t.name)
 	}
 	return e, nil
 }
 
 // sharedMarks is the error of --since for a table whose marks another source reads.
 func (t table) sharedMarks(source string) error {
-	return fmt.Errorf("the source %s reads %s too, and would count the rows that --since marks: "+
-		"leave out --since, and record their usage in weir.usage", source, t.name)
+	return fmt.Errorf("the source %s reads %s too, so --since would make it count the earlier rows as well: leave out "+
+		"--since, and insert the usage of those rows into weir.usage yourself", source, t.name)
 }

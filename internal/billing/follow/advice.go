@@ -28,9 +28,9 @@ type reason struct {
 // An operator may settle usage, but may neither apply settings nor write the application's tables. So the advice says
 // who can.
 const (
-	ownerMigrates = "Have the tables' owner run `weir migrate up`, as at a deployment."
-	thenMissed    = " That restores the triggers. `weir queue` then shows what they have missed, as far as weir can tell."
-	billsSaved    = " That bills the rows, which weir has saved."
+	ownerMigrates = "Have the tables' owner run `weir migrate up`."
+	thenMissed    = " That restores the triggers. `weir queue` then shows the usage that they missed, as far as weir can find it."
+	billsSaved    = " weir has saved a copy of each affected row, and then bills those rows."
 )
 
 // reasons has the advice for each kind, by its code.
@@ -45,39 +45,42 @@ var reasons = map[string]reason{
 			"triggers_were_disabled": {what: "weir's triggers on DETAIL were disabled for a time"},
 			"triggers_missing":       {what: "DETAIL lacks weir's triggers"},
 			"table_gone": {
-				what:   "there is no table DETAIL any more",
-				advice: "If it was renamed, correct `table` in usage.tables; otherwise remove its entry. " + ownerMigrates,
+				what: "there is no table DETAIL any more",
+				advice: "If the table was renamed, correct `table` in usage.tables. Otherwise remove the table's entry " +
+					"there. " + ownerMigrates,
 			},
 			"rows_unread": {what: "weir hasn't read the existing rows of DETAIL", advice: ownerMigrates},
 			"read_failed": {
 				what: "`weir migrate up` has failed to read the existing rows of DETAIL",
-				advice: ownerMigrates + " It says what to correct, and must then run again. " +
-					"Until it succeeds, the existing rows wait unbilled.",
+				advice: ownerMigrates + " Correct what its error names, and run it again. The existing rows aren't billed " +
+					"until it succeeds.",
 			},
 			heldBack: {
 				what: "weir can't read the existing rows of DETAIL while the meter's SQL fails for a saved row",
-				advice: "Correct that row or the SQL, or dismiss the row: see the problem " + Unreadable.Code + ". " +
-					"`SELECT data FROM weir.waiting_usage WHERE reason = 'unreadable'` shows the saved rows. " + ownerMigrates,
+				advice: "First correct that row or the SQL, or dismiss the row, as described in the " +
+					"problem " + Unreadable.Code + ". `SELECT data FROM weir.waiting_usage WHERE reason = 'unreadable'` " +
+					"shows the saved rows. " + ownerMigrates,
 			},
 			"not_applied": {
-				what:   "the database lacks DETAIL",
-				advice: ownerMigrates + " Events from before then are billed only if the meter has a `since`.",
+				what:   "the setting DETAIL hasn't been applied to the database",
+				advice: ownerMigrates + " Events from before that run are billed only if the meter has a `since`.",
 			},
 		},
 	},
 	Unreadable.Code: {
 		needsRepair: true,
 		general: cause{
-			what:   "its SQL in usage.tables has failed",
+			what:   "the table's SQL in usage.tables has failed",
 			advice: "Correct that SQL, or have the application correct the rows. " + ownerMigrates + billsSaved,
 		},
 		causes: map[string]cause{
 			"no_price": {
-				what:   "counters have changed while the lookup in their `value` finds nothing",
-				advice: "Add the price or other value that it looks up, with 0 for what is free. A relay then bills the saved rows.",
+				what: "counters have changed, but the subquery in the meter's `value` finds no price or other value for them",
+				advice: "Add the missing row to the table that the subquery reads. If the usage is free, give it a price of " +
+					"0. A relay then bills the saved rows.",
 			},
 			"column_gone": {
-				what:   "its SQL in usage.tables names a column that is gone: DETAIL",
+				what:   "the table's SQL in usage.tables names a column that is gone: DETAIL",
 				advice: "Correct the column's name in usage.tables. " + ownerMigrates + billsSaved,
 			},
 		},
@@ -85,203 +88,240 @@ var reasons = map[string]reason{
 	lockedRows.Code: {
 		needsRepair: true,
 		general: cause{
-			what:   "a table that its SQL reads was locked, or a write met a change by a relay",
-			advice: "Once that lock has ended, a running relay bills the saved rows.",
+			what: "a table that the meter's SQL reads was locked when the rows were written, or a relay was changing their " +
+				"usage just then",
+			advice: "weir has saved the rows. Check that a relay is running: it bills them once the lock is released.",
 		},
 	},
 	invalidRows.Code: {
 		needsRepair: true,
-		general:     cause{advice: "Have the application correct the rows, which bills them."},
+		general:     cause{advice: "Have the application correct the rows, and weir then bills them."},
 		causes: map[string]cause{
 			"no_tenant": {what: "rows lack a tenant"},
 			"no_parent": {
-				what: "rows lack a tenant, as the query in `tenant` finds none",
-				advice: "Have the application correct the rows, which bills them. If it adds their parents instead, " +
-					"have the tables' owner run `weir migrate up`.",
+				what: "rows lack a tenant: the query in the setting `tenant` finds none for them",
+				advice: "Have the application correct the rows, and weir then bills them. If you instead add the rows that " +
+					"the query in `tenant` looks for, have the tables' owner run `weir migrate up`.",
 			},
 			"long_tenant":    {what: "rows have a tenant of more than 255 bytes"},
-			"bad_value":      {what: "rows have a value that is no number, or has 30 digits or more"},
+			"bad_value":      {what: "rows have a value that isn't a number, or has 30 digits or more"},
 			"no_time":        {what: "rows have no time"},
 			"bad_time":       {what: "rows have a time outside the years 2000 to 2199"},
 			"bad_key":        {what: "rows have a `key` that is NULL or longer than 255 bytes"},
-			"bad_dimensions": {what: "the dimensions of rows are no JSON object of up to 800 bytes"},
+			"bad_dimensions": {what: "rows have dimensions that aren't a JSON object, or are longer than 800 bytes"},
 		},
 	},
 	unknownAmount.Code: {
 		needsRepair: true,
 		general: cause{
 			what: "weir can't work out what is owed",
-			advice: "Compare the table with `weir explain TENANT`. Unless somebody has settled the difference, either bill it by " +
-				"hand at the provider, or have the application insert it into weir.usage. Then dismiss this.",
+			advice: "Compare each tenant's rows with the usage that `weir explain TENANT` shows. If usage is missing and " +
+				"nobody has billed it yet, bill it by hand at the provider, or have the application insert it into " +
+				"weir.usage. Then dismiss this notice.",
 		},
 		causes: map[string]cause{
-			"counter_gap":  {what: "its counters had no triggers for a time, and weir doesn't know what they have gained"},
-			"long_ended":   {what: "rows were changed more than 90 days after their end"},
-			"wider_filter": {what: "`where` and `since` have changed, and weir can't tell which older rows it has billed"},
+			"counter_gap": {what: "the table had no triggers for a time, so weir doesn't know how much its counters rose " +
+				"meanwhile"},
+			"long_ended": {what: "rows were changed more than 90 days after the time in their `until`"},
+			"wider_filter": {what: "the settings `where` and `since` have changed, and weir can't tell which older rows it " +
+				"has billed"},
 		},
 	},
 	missedRows.Code: {
 		general: cause{
-			what:   "rows differ from what the triggers have recorded",
+			what:   "the quantities in its rows differ from the usage that weir's triggers have recorded",
 			advice: "Bill the difference, unless it was billed in another way.",
 		},
 		causes: map[string]cause{
-			"late_price":       {what: "rows were written before the price or other value that they look up"},
-			"earlier_settings": {what: "earlier settings have billed nothing for rows that today's settings bill"},
+			"late_price": {what: "rows were written before the price (or other value) that their meter looks up existed"},
+			"earlier_settings": {what: "rows that the current settings would bill were written under earlier settings, which " +
+				"billed nothing for them"},
 			"earlier_unit": {
-				what:   "earlier settings have billed five times or more of what today's give, as after a change of the column's unit",
-				advice: "Billing refunds the excess. If the price has really fallen that far, dismiss it.",
+				what: "earlier settings billed rows at least five times as much as the current settings would, as when a " +
+					"column's unit has changed",
+				advice: "If the earlier amounts were too high, bill this difference: it is negative, so it refunds the " +
+					"excess. If they were right, and the price has really fallen that far, dismiss it.",
 			},
 			"moved_column": {
-				what:   "a quantity seems to have moved to another column before the settings followed",
-				advice: "Billing adds what today's settings read beyond the earlier bill. If that is a new price, dismiss it.",
+				what: "the application seems to have written the quantity to a new column before the meter's `value` read " +
+					"that column",
+				advice: "If so, bill this difference, which charges what the earlier settings missed. If the difference only " +
+					"comes from a new price, dismiss it.",
 			},
 			"reinserted": {
-				what:   "rows were deleted, inserted again with another value or tenant, and billed both times",
-				advice: "Billing refunds the amount of the first charge. If both are real usage, dismiss it.",
+				what: "rows were deleted, inserted again with another value or tenant, and billed both times",
+				advice: "If the new rows replace the deleted ones, bill this difference, which refunds the first charge. If " +
+					"both charges are for real usage, dismiss it.",
 			},
 			"maybe_repeated": {
-				what: "one transaction has billed rows a second time, and today's settings give them only one of the two amounts",
+				what: "one transaction billed rows a second time, but by the current settings those rows are worth only one " +
+					"of the two charges",
 				advice: "If the rows were deleted and inserted again, bill the difference, which refunds the second charge. " +
-					"If their usage has doubled and the price is lower now, dismiss it.",
+					"If their usage has really doubled, and the price has fallen since, dismiss it.",
 			},
 			"admitted": {
-				what:   "running rows have come to match `where` through a lookup, as when an account leaves the free plan",
-				advice: "Billing charges them from when weir saw that. If they stay free, dismiss it.",
+				what: "rows that are billed by their duration now match `where` after a change in another table, as when " +
+					"an account leaves the free plan",
+				advice: "If you bill this usage, the rows are charged from the moment at which weir noticed the change. If " +
+					"they should stay free, dismiss it.",
 			},
 		},
 	},
 	beforeUpgrade.Code: {
 		general: cause{
-			what:   "rows from before weir compared tables differ from what was billed for them",
-			advice: "If somebody has settled the difference by hand, dismiss it.",
+			what: "older rows differ from what was billed for them. They were written before the upgrade of weir that " +
+				"added the daily comparison",
+			advice: "If somebody has already billed or refunded the difference by hand, dismiss it. Otherwise bill it.",
 		},
 	},
 	resizedRows.Code: {
 		general: cause{
-			what:   "running rows have another size than the one that is billed, as after a change of their parent",
-			advice: "Billing applies the new size from when weir saw it.",
+			what: "rows that are billed by their duration now have a different size than weir is billing, as when a row " +
+				"that their `value` looks up has changed",
+			advice: "If you bill this usage, the new size applies from the moment at which weir noticed it.",
 		},
 	},
 	loadedRows.Code: {
 		general: cause{
-			what:   "rows were written the way a restore writes them, so they may be copies",
-			advice: "Dismiss copies of rows that are billed already, and bill new usage.",
+			what:   "rows were inserted the way a restore from a dump inserts them, so they may be copies of billed rows",
+			advice: "If the rows are copies of rows that are already billed, dismiss this usage. If they are new, bill it.",
 		},
 		causes: map[string]cause{
 			"returned": {
-				what:   "rows have the key and time of billed ones, but their tenant has changed",
-				advice: "Their first bill stands, and billing adds a second one. If they were restored, dismiss it.",
+				what: "new rows have the same key and time as rows that are already billed, but a different tenant",
+				advice: "If you bill this usage, the new tenant is charged too, and the first tenant gets no refund. If the " +
+					"rows were only restored, dismiss it.",
 			},
 			"returned_counter": {
 				what: "billed counters were deleted, and inserted again with at least half of their value",
-				advice: "If they were restored, dismiss it. Billing charges their whole value once more. If the application " +
-					"resets counters by deleting them, set `rows` to `restarting_counters`.",
+				advice: "If the counters were only restored, dismiss this usage. If you bill it, their whole value is " +
+					"charged again. If the application resets counters by deleting them, set `rows` to `restarting_counters`.",
 			},
 		},
 	},
 	reinsertedRows.Code: {
 		general: cause{
 			what: "new rows have the tenant and time of billed rows that were deleted",
-			advice: "Say once what that means, in the table's entry of usage.tables. `reinserted: adds` bills this amount: " +
-				"choose it if each row is further usage, as in a queue. `reinserted: replaces` doesn't: choose it if rows " +
-				"are saved anew, recomputed or restored. " + ownerMigrates + " That settles all that has waited.",
+			advice: "weir can't tell whether the new rows are more usage or corrections, so set `reinserted` in the table's " +
+				"entry of usage.tables. If each row is further usage, as in a work queue, set `reinserted: adds`, which " +
+				"bills this amount. If rows are deleted and inserted to update, recompute or restore them, set `reinserted: " +
+				"replaces`, which doesn't bill it. " + ownerMigrates + " That applies your choice to all the usage that has " +
+				"waited.",
 		},
 	},
 	oldRows.Code: {
-		general: cause{advice: "Dismiss a data migration, and bill real usage that came late."},
+		general: cause{advice: "If a data migration wrote these rows, dismiss this usage. If it is real usage that came " +
+			"late, bill it."},
 		causes: map[string]cause{
 			"before_setup": {what: "new rows are dated before weir began to bill the table"},
 			"backfill":     {what: "1,000 or more old events were written in a burst"},
 			"rescaled": {
-				what: "the quantities of 20 or more rows have moved over fivefold together",
-				advice: "If their unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
-					"dismiss this. Bill it only if the usage has really changed: weir then takes changes of that size for ordinary.",
+				what: "the quantities of 20 or more rows changed more than fivefold at about the same time",
+				advice: "If the column's unit has changed, correct the meter's `value` in usage.tables, run `weir migrate " +
+					"up`, and dismiss this usage. Bill it only if the usage has really changed. For 90 days, weir then bills " +
+					"changes of that size without asking.",
 			},
 		},
 	},
 	loweredRows.Code: {
 		general: cause{
-			what: "weir has refunded old events that fell during a burst of 1,000 or more writes",
-			advice: "If the refunds are real, dismiss this, and they stand. If a data migration has lowered the rows, bill it: " +
-				"that charges the refunded amount again. `--tenant` decides for one tenant.",
+			what: "the quantities of old events were lowered in a burst of 1,000 or more writes, and weir has refunded the " +
+				"difference",
+			advice: "If the refunds are right, dismiss this usage, and the tenants keep them. If a data migration lowered " +
+				"the quantities, bill this usage, which charges the refunded amount again. To decide for one tenant only, " +
+				"add `--tenant`.",
 		},
 		causes: map[string]cause{
 			"rescaled": {
-				what: "weir has refunded 20 or more rows whose quantities fell over fivefold together",
-				advice: "If the usage has really fallen, dismiss this: the refunds stand, and weir takes falls of that size for " +
-					"ordinary. If the unit has changed, correct the meter's `value` in usage.tables, run `weir migrate up`, and " +
-					"bill this, which charges the refunded amount again. `--tenant` decides for one tenant.",
+				what: "the quantities of 20 or more rows fell to less than a fifth at about the same time, and weir has " +
+					"refunded the difference",
+				advice: "If the usage has really fallen, dismiss this usage. The tenants then keep the refunds, and for 90 " +
+					"days weir refunds falls of that size without asking. If only the column's unit has changed, correct the " +
+					"meter's `value` in usage.tables, and run `weir migrate up`. Then bill this usage, which charges the " +
+					"refunded amount again. To decide for one tenant only, add `--tenant`.",
 			},
 		},
 	},
 	resetCounters.Code: {
 		general: cause{
-			what:   "counters have jumped, and the release of weir that saw it hasn't noted how",
+			what:   "counters changed in a way that may be a reset, and an older release of weir didn't record the details",
 			advice: "Look at the row, and bill the amount only if the tenant's usage has really changed by it.",
 		},
 		causes: map[string]cause{
 			"fell_to_zero": {
 				what: "counters fell to almost 0",
-				advice: "Billing refunds the fall. If the application has reset the counters, dismiss it: what they had " +
-					"right after the reset then stays unbilled. So that weir can tell by " +
-					"itself, set `day` or `period_start`, or `rows` to `restarting_counters` or `lifetime_counters`.",
+				advice: "If the fall is a correction, bill it, which refunds the tenant. If the application has reset the " +
+					"counters, dismiss it. The value that they had right after the reset then stays unbilled. To avoid this " +
+					"question in future, set `day` or `period_start`, or set `rows` to `restarting_counters` or " +
+					"`lifetime_counters`.",
 			},
 			"left_filter": {
-				what:   "counters no longer match `where`",
-				advice: "Billing refunds all that they have counted. If that usage is still owed, dismiss it.",
+				what: "counters no longer match `where`",
+				advice: "If you bill this change, weir refunds all the usage of those counters. If the tenants still owe " +
+					"that usage, dismiss the change.",
 			},
 			"entered_filter": {
-				what:   "counters began to match `where` when they already had a value",
-				advice: "Billing charges that whole value. If it was free or is billed already, dismiss it.",
+				what: "counters began to match `where` when they already had a value",
+				advice: "If you bill this usage, that whole value is charged. If the value was free or is already billed, " +
+					"dismiss it.",
 			},
 			"small_fall": {
-				what:   "restarting counters fell by less than half",
-				advice: "Billing takes the fall for a restart, and charges the new value. If it was a correction, dismiss it.",
+				what: "counters with `rows: restarting_counters` fell by less than half, which may not be a restart",
+				advice: "If the counters did restart from 0, bill this usage, which charges their new value. If the fall was " +
+					"a correction, dismiss it.",
 			},
 			"first_value": {
-				what:   "counters got their first value after the settings had changed",
-				advice: "Billing charges that value. If a migration has copied it from a billed column, dismiss it.",
+				what: "counters got their first value after the settings had changed",
+				advice: "If that value is new usage, bill it. If a migration copied it from a column that is already billed, " +
+					"dismiss it.",
 			},
 			"period_changed": {
-				what:   "counters rose while their period changed to one that doesn't follow it",
-				advice: "Billing takes that for a restart. If only the period's dates were corrected, dismiss it.",
+				what: "counters rose while their period was changed, and the new period doesn't follow the old one",
+				advice: "If the counters restarted from 0 in the new period, bill this usage. If only the period's dates " +
+					"were corrected, dismiss it.",
 			},
 			"many_fell": {
-				what:   "many counters fell at once",
-				advice: "If a reset or a data migration has lowered them, dismiss it. Bill it if the amounts are right.",
+				what: "many counters fell at once",
+				advice: "If a reset or a data migration lowered the counters, dismiss this change. If the amounts are right, " +
+					"bill it.",
 			},
 		},
 	},
 	untracedRows.Code: {
 		general: cause{
-			what:   "events have changed, and weir has no record of who was billed how much for them",
-			advice: "Billing assumes that today's settings and tenants also held then.",
+			what: "events have changed, and weir has no record of who was billed how much for them",
+			advice: "The amount assumes that the events were first billed with the current settings, and to their current " +
+				"tenants. Bill it if that is true.",
 		},
 		causes: map[string]cause{
 			"returned": {
-				what:   "counters were deleted, and inserted again for the same period with less than half their value",
-				advice: "Both values are billed. Billing refunds the earlier one. If they counted from 0 again, dismiss it.",
+				what: "counters were deleted, and inserted again for the same period with less than half their value",
+				advice: "Both the old and the new values are billed now. If the new values replace the old ones, bill this " +
+					"change, which refunds the old values. If the counters restarted from 0, dismiss it.",
 			},
 			"untraced_fall": {
-				what:   "counters fell, and weir can't tell in which billing period that usage was billed",
-				advice: "Billing refunds the fall. If you refund it by hand, or no refund is due, dismiss it.",
+				what: "counters fell, and weir can't tell in which billing period that usage was billed",
+				advice: "If you bill this change, weir refunds the amount by which the counters fell. If you refund that by " +
+					"hand, or no refund is due, dismiss it.",
 			},
-			"too_old":          {what: "events were changed after more than 90 days, when weir had forgotten their cost"},
-			"earlier_settings": {what: "events were changed that earlier settings have billed, at a cost that weir can't tell"},
+			"too_old": {what: "events were changed after more than 90 days, and weir no longer knows how much was " +
+				"billed for them"},
+			"earlier_settings": {what: "events that were billed under earlier settings have changed, and weir doesn't know " +
+				"how much was billed for them"},
 		},
 	},
 	stoppedRows.Code: {
 		needsRepair: true,
 		general: cause{
 			what:   "new rows have no quantity",
-			advice: "Correct the meter's `value` in usage.tables, and a relay offers the rows for billing.",
+			advice: "Correct the meter's `value` in usage.tables. weir then asks you whether to bill these rows.",
 		},
 	},
 	changedLevel.Code: {
 		general: cause{
-			what:   "the value of a recorded level was changed",
-			advice: "Billing makes the new value the level from the change on. If only history was corrected, dismiss it.",
+			what: "a row with a level (such as a number of seats) was changed after weir had recorded that level",
+			advice: "If you bill this change, the new value is the level from the time of the change on. If the change only " +
+				"corrected a past value, dismiss it.",
 		},
 	},
 }
@@ -289,8 +329,9 @@ var reasons = map[string]reason{
 // overdue explains the reasons that a relay deals with.
 var overdue = reason{
 	general: cause{
-		what:   "no relay has dealt with it for 90 minutes",
-		advice: "See that a relay runs, and first settle the table's other usage, for which these changes may wait.",
+		what: "changes to its rows have waited over 90 minutes for a relay to process them",
+		advice: "Check that a relay is running. If `weir queue` lists other unbilled usage of this table, decide about that " +
+			"first, since these changes may be waiting for it.",
 	},
 }
 
@@ -337,7 +378,7 @@ func (b Backlog) Why() string {
 				details = append(details, w.Detail)
 			}
 			if w.Example != "" {
-				example = fmt.Sprintf(" (see row `%s`, unbilled since %s UTC)", w.Example, w.ExampleAt.UTC().Format(time.DateTime))
+				example = fmt.Sprintf(" (see row `%s`, unbilled since %s)", w.Example, units.Time(*w.ExampleAt))
 			}
 		}
 		what := cmp.Or(r.causes[part.Waiting[0].Cause].what, r.general.what, part.Waiting[0].Cause)
@@ -374,7 +415,8 @@ func (b Backlog) Loss() string {
 		return "removes this notice, and weir will never bill the difference"
 	}
 	if b.Reason == stopped {
-		return "ends the warning: rows without a quantity stay unbilled, and weir warns again only if their share rises much further"
+		return "ends the warning: rows without a quantity stay unbilled, and weir warns again only if a much larger share of " +
+			"new rows has none"
 	}
 	usage := b.Usage()
 	var rows int64
@@ -404,12 +446,13 @@ func (b Backlog) fix() string {
 		command += " --cause " + sanitize.Argument(b.Cause)
 	}
 	if b.Reason == reinserted {
-		return fmt.Sprintf("%s To decide only about these rows, run `%s`, with `--dismiss` if they replace.", b.Advice(), command)
+		return fmt.Sprintf("%s To decide only about these rows, run `%s`, and add `--dismiss` if they replace the deleted rows.",
+			b.Advice(), command)
 	}
 	if b.Billable() {
 		return fmt.Sprintf("%s `%s` previews the bill. Adding `--dismiss` %s.", b.Advice(), command, b.Loss())
 	}
-	return fmt.Sprintf("%s Only if nothing more is owed: `%s --dismiss` %s.", b.Advice(), command, b.Loss())
+	return fmt.Sprintf("%s Dismiss this only if nothing more is owed: `%s --dismiss` %s.", b.Advice(), command, b.Loss())
 }
 
 // Problem returns the backlog as a problem. Its amount is that of the first meter, for all tenants.
@@ -455,7 +498,7 @@ func (b Backlog) since() (oldest *time.Time) {
 // freeProblem returns the problem of rows that nobody pays for. It needs a person only if the meter's SQL fails, which
 // may hit a payer next, and keeps the table from being compared.
 func (b Backlog) freeProblem() problem.Case {
-	const format = "%s. These rows are all of tenants who don't pay, so nothing is owed."
+	const format = "%s. All these rows belong to tenants who don't pay, so nothing is owed."
 	if b.AwaitsRepair() {
 		p := b.kind().New(b.Advice(), format, b.Why())
 		p.Unbilled = false

@@ -23,7 +23,7 @@ func TestVanishedRunningRowIsNamed(t *testing.T) {
 	}
 	a.bills("a 36, b 5, c 1")
 
-	_, refund, _ := strings.Cut(outcome.Warnings[0], "into: ")
+	refund := regexp.MustCompile(`INSERT INTO .*`).FindString(outcome.Warnings[0])
 	realEnd := time.Now().Add(-8 * time.Hour).Format(`'2006-01-02 15:04:05Z07:00'`)
 	a.exec(regexp.MustCompile(`'\d{4}-[^']*'`).ReplaceAllString(refund, realEnd))
 	a.bills("a 20, b 5, c 1")

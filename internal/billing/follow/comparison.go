@@ -12,6 +12,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/pgerr"
 	"github.com/weir-relay/weir/internal/base/setting"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -34,7 +35,7 @@ func DefaultComparison() ComparisonConfig {
 func (c ComparisonConfig) Validate() error {
 	var wrong setting.Problems
 	wrong.Check(c.Budget > 0 && c.Budget <= day, "budget",
-		"%v: need more than 0 and at most 24h; to turn the comparison off, set enabled to false", c.Budget)
+		"%s: need more than 0 and at most 24h; to turn the comparison off, set enabled to false", units.Duration(c.Budget))
 	return wrong.Err()
 }
 
@@ -131,7 +132,8 @@ func (c *Comparer) compare(ctx context.Context, last lastPass) error {
 	if answered && ctx.Err() == nil && !pgerr.Is(err, lockNotAvailable, deadlockDetected, serializationFailure, shuttingDown) {
 		failure = refused.Message
 		if refused.Code == queryCanceled {
-			failure = "it takes too long, for lack of an index for a lookup or of usage.comparison.budget"
+			failure = "the comparison timed out, because a subquery in usage.tables lacks an index or " +
+				"usage.comparison.budget is too small"
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)

@@ -123,13 +123,13 @@ func (c *Comparison) countFree(backlogs []Backlog) {
 
 // obstacles explains the results of weir.comparison_obstacle.
 var obstacles = map[string]string{
-	"counters":    "a counter doesn't show what it has gained",
-	"aggregate":   "only sums, counts and rows with until can be compared",
+	"counters":    "its rows are counters, which don't show when they rose or by how much",
+	"aggregate":   "only sum and count meters, and tables with the setting until, can be compared",
 	"no_key":      "the table has no primary key",
 	"shared_rows": "the table has a child by inheritance, or has become a partition",
-	"unrecorded":  "the table waits for weir migrate up",
-	"unread_rows": "some of its rows wait unread",
-	"copy":        "this database is a copy whose usage isn't adopted",
+	"unrecorded":  "the table isn't set up until you run weir migrate up",
+	"unread_rows": "weir hasn't been able to read some of its rows yet",
+	"copy":        "this database is a copy, and weir usage adopt hasn't been run on it",
 }
 
 // Compared reports whether the comparison has a result that still holds.
@@ -179,23 +179,23 @@ func (c Comparison) Omitted() string {
 		return "all rows, since " + c.whyNotCompared()
 	}
 	r := c.Result
-	all := []string{"rows from before " + minute(r.From)}
+	all := []string{"rows from before " + units.Time(r.From)}
 	if c.HasUntil {
 		all = []string{"the amounts of billed rows that have ended"}
 	}
 	if r.OverBudget {
-		all = append(all, "rows beyond usage.comparison.budget")
+		all = append(all, "rows that weir had no time to read within usage.comparison.budget")
 	}
 	if r.FailedRows > 0 {
 		all = append(all, units.Plural(r.FailedRows, "row")+" for which the settings' SQL fails")
 	}
 	if r.LookedUp && c.HasUntil {
-		all = append(all, "rows that a lookup has moved out of where")
+		all = append(all, "rows that stopped matching the setting where because another table changed")
 	} else if r.LookedUp {
-		all = append(all, "amounts that a changed price or plan would explain")
+		all = append(all, "differences that a changed price or plan could explain")
 	}
 	if r.SettingsFrom != nil && !c.HasUntil {
-		all = append(all, "amounts billed by the settings before "+minute(*r.SettingsFrom))
+		all = append(all, "amounts billed before the settings changed at "+units.Time(*r.SettingsFrom))
 	}
 	all = append(all, "any rows that were deleted, dismissed or written under weir.moving")
 	return strings.Join(all, "; ")
@@ -206,8 +206,8 @@ func (c Comparison) Summary() string {
 	if !c.Compared() {
 		return fmt.Sprintf("%s isn't compared with its usage of %s, since %s", c.Table, c.Meter, c.whyNotCompared())
 	}
-	return fmt.Sprintf("%s, compared with its usage of %s at %s, %s. Left out: %s",
-		c.Table, c.Meter, minute(*c.ComparedAt), c.Verdict(), c.Omitted())
+	return fmt.Sprintf("%s, compared with its usage of %s at %s, %s. Not compared: %s",
+		c.Table, c.Meter, units.Time(*c.ComparedAt), c.Verdict(), c.Omitted())
 }
 
 func (c Comparison) whyNotCompared() string {
@@ -219,8 +219,6 @@ func (c Comparison) whyNotCompared() string {
 	}
 	return "no comparison has run with these settings"
 }
-
-func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
 
 // ComparisonProblems returns what the comparison has found, apart from the usage that it has set aside.
 func ComparisonProblems(ctx context.Context, db fetch.DB, config ComparisonConfig) (all []problem.Case, _ error) {
@@ -243,9 +241,10 @@ func (c Comparison) findings() (all []problem.Case) {
 	if c.Result != nil && c.Result.Unpriced != nil {
 		rows := c.Result.Unpriced
 		p := unpriced.New(
-			"add the missing price, and `weir usage audit --compare` or a relay offers the rows for billing; "+
-				"if they are free, give them a price of 0",
-			"the lookup in %s finds nothing for %s of %s, so that usage isn't billed. The first is `%s` of tenant `%s`",
+			"add the missing price, or a price of 0 if the rows are free. After the next comparison, `weir queue` asks you "+
+				"whether to bill them; `weir usage audit --compare` runs a comparison now",
+			"the subquery in %s finds no price or other value for %s of %s, so that usage isn't billed. The first row is "+
+				"`%s` of tenant `%s`",
 			value, units.Plural(rows.Rows, "row"), c.Table, rows.Key, rows.Tenant)
 		p.Since = &rows.Since
 		all = append(all, p)
@@ -253,25 +252,29 @@ func (c Comparison) findings() (all []problem.Case) {
 	if c.Result != nil && c.Result.Stopped != nil {
 		rows := c.Result.Stopped
 		p := stoppedRows.New(
-			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`; "+
-				"a relay then offers the rows within usage.keep for billing. If the rows are meant to have none, run "+
-				"`weir usage settle --table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. "+
-				"If you repair the application instead, this ends within a day",
-			"new rows of %s bill nothing for `%s`: its value is NULL or 0 in %s since %s, such as `%s`",
-			c.Table, c.Meter, units.Plural(rows.Rows, "row"), minute(rows.Since), rows.Key)
+			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`. "+
+				"weir then asks you whether to bill the rows that aren't older than usage.keep. If the rows are meant to "+
+				"have no quantity, run `weir usage settle "+
+				"--table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. If you fix the application instead, "+
+				"this warning ends within a day",
+			"new rows of %s bill nothing for `%s`: the meter's value is NULL or 0 in %s since %s, such as `%s`",
+			c.Table, c.Meter, units.Plural(rows.Rows, "row"), units.Time(rows.Since), rows.Key)
 		p.Since = &rows.Since
 		all = append(all, p)
 	}
 	if c.ChangingRow != "" {
 		all = append(all, changing.New(
-			"if the rows are counters, say so in usage.tables."+c.Source+".rows; to bill them as events, give the meter a since",
-			"rows of %s from before billing began keep changing, such as `%s`, and bill nothing for `%s`",
+			"if the rows are running totals, set usage.tables."+c.Source+".rows to counters. If they are events that should "+
+				"be billed, give the meter a `since`",
+			"rows of %s that are older than the start of billing keep changing, such as `%s`. Those changes aren't billed as "+
+				"`%s`",
 			c.Table, c.ChangingRow, c.Meter))
 	}
 	if c.TakenBack != "" {
 		all = append(all, takenBack.New(
-			"`weir usage repeats` lists them, and `weir usage rebill` undoes this",
-			"billed rows of %s were inserted again, as when they are moved or restored, so weir has taken back %s of `%s` in the last week",
+			"`weir usage repeats` lists the rows. If they were new usage after all, `weir usage rebill` bills them again",
+			"billed rows of %s were inserted again, as when they are moved or restored. So that they aren't billed twice, "+
+				"weir has taken back %s of `%s` in the last week",
 			c.Table, c.TakenBack, c.Meter))
 	}
 	return all
@@ -285,21 +288,23 @@ func (c Comparison) shortfalls() []problem.Case {
 		return nil
 	case strings.HasSuffix(c.Failure, "BYPASSRLS"):
 		why = c.Failure
-		fix = "have a superuser run that ALTER ROLE, which exempts the role from all policies, and check with " +
-			"`weir usage audit --compare`. If the application uses that role too, let another own the schema weir, " +
-			"or set usage.comparison.enabled to false: the triggers bill either way"
+		fix = "have a superuser run that ALTER ROLE, which exempts the role from all row security policies. Then check with " +
+			"`weir usage audit --compare`. If the application uses that role too, make another role the owner of the schema " +
+			"weir instead, or set usage.comparison.enabled to false. Usage is billed even without the comparison"
 	case c.Failure != "" && c.Failure != interrupted:
 		why = c.Failure
-		fix = "remove that cause, and check with `weir usage audit --compare`"
+		fix = "fix that error, and check with `weir usage audit --compare`"
 	case c.Overdue:
-		why = "no comparison has ended for over a day"
-		fix = "run a relay, and end any lasting lock on the table; `weir usage audit --compare` tries at once"
+		why = "no comparison has finished for over a day"
+		fix = "check that a relay is running, and that no session keeps the table locked; `weir usage audit --compare` tries " +
+			"again now"
 	case c.Result != nil && c.Result.OverBudget:
-		why = "the budget was used up after " + units.Plural(c.Result.Rows, "recent row")
+		why = "the comparison ran out of time after " + units.Plural(c.Result.Rows, "recent row")
 		fix = "raise usage.comparison.budget, or add an index on the rows' time"
 	default:
 		return nil
 	}
 	return []problem.Case{uncompared.New(fix,
-		"%s isn't fully compared with what it was billed for `%s`: %s", c.Table, c.Meter, why)}
+		"weir couldn't check all rows of %s against the `%s` billed for them, so a wrong bill could go unnoticed: %s",
+		c.Table, c.Meter, why)}
 }

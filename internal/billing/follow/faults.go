@@ -45,15 +45,17 @@ func (all *Faults) add(f fault) {
 	triggers := "the triggers of the table " + f.Source
 	switch f.Kind {
 	case "privileges":
-		fix := "if that role doesn't own the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
+		fix := "if that role isn't the owner of the schema weir, " + MigrateUp + ". Otherwise run: " + f.Detail
 		all.Problems = append(all.Problems, lacksPrivileges.New(fix,
 			"%s run as %s, who lacks privileges, so usage stays unbilled or writes fail", triggers, f.Role))
 	case "misread":
 		all.Problems = append(all.Problems, misread.New("rewrite that SQL in usage.tables, and "+MigrateUp,
-			"%s don't read what a SELECT reads, so bills may be wrong: %s", triggers, f.Detail))
+			"%s may evaluate the SQL in usage.tables differently than a SELECT would, so bills may be wrong: %s",
+			triggers, f.Detail))
 	case "altered":
 		all.Problems = append(all.Problems, misread.New(MigrateUp,
-			"%s don't know today's type or expression of %s, so bills may be wrong", triggers, f.Detail))
+			"%s were created before the type or the generating expression of %s changed, so bills may be wrong",
+			triggers, f.Detail))
 	case "inherited", "partition", "not_a_table", "replicated":
 		all.Problems = append(all.Problems, unseenWrites(f))
 	case "new_schema", "namesake":
@@ -61,25 +63,26 @@ func (all *Faults) add(f fault) {
 	case "owner":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
-			Fix:  MigrateUp + ", which gives them to " + f.Detail,
+			Fix:  MigrateUp + ", which makes the triggers run as " + f.Detail,
 		})
 	case "superuser":
 		all.Warnings = append(all.Warnings, Warning{
 			Text: triggers + " run as the superuser " + f.Role + ", and so do any functions or views of " + f.Detail +
 				" that usage.tables uses",
-			Fix: "let a role that is no superuser own the schema weir and its objects: see docs/billing/following.md",
+			Fix: "make an ordinary role the owner of the schema weir and its objects: see docs/billing/following.md",
 		})
 	case "zero_price":
 		all.Warnings = append(all.Warnings, Warning{
-			Text: "the meter " + f.Detail + " takes a missing price for 0, so rows of " + f.Source +
-				" that are written before their price stay free, and weir can't report them",
-			Fix: "remove the coalesce around the lookup, and give what is free a price of 0",
+			Text: "the meter " + f.Detail + " treats a missing price as 0, so rows of " + f.Source +
+				" that are written before their price exists stay free, and weir can't report them",
+			Fix: "remove the coalesce around the subquery in the meter's value, and store a price of 0 for whatever is free",
 		})
 	case "today_price":
 		all.Warnings = append(all.Warnings, Warning{
-			Text: "the meter " + f.Detail + " looks up its value, but the rows of " + f.Source + " are counters or lack " +
-				"a primary key. A refund then has today's price: 100 units that were billed at 2 and cost 3 now refund 300. " +
-				"An event without a key that lacks its price isn't billed later",
+			Text: "the meter " + f.Detail + " looks up a price in another table, but the rows " +
+				"of " + f.Source + " are counters or lack a primary key. So refunds use the current price: if 100 units were " +
+				"billed at 2 each and now cost 3, weir refunds 300. Also, if an event without a primary key is written " +
+				"before its price exists, it is never billed",
 			Fix: "store the priced amount in the row and bill that column, or give a table of events a primary key",
 		})
 	}
@@ -91,13 +94,14 @@ func unseenWrites(f fault) problem.Case {
 	switch f.Kind {
 	case "inherited":
 		why = "other tables inherit from it: " + f.Detail
-		fix = "end that with `ALTER TABLE … NO INHERIT …`. Then move each child's rows into the table, which bills them, " +
-			"or give the child an entry of its own in usage.tables, with a `since`. Do neither with rows that are billed " +
-			"already, or that `weir queue` offers: move those after `SET LOCAL weir.moving = on`"
+		fix = "end the inheritance with `ALTER TABLE … NO INHERIT …`. Then, to bill a child table's rows, move them into the " +
+			"followed table, or give the child its own entry in usage.tables, with a `since`. Rows that are already billed, " +
+			"or that `weir queue` lists, would be billed twice that way: move those rows in a transaction with `SET LOCAL " +
+			"weir.moving = on`"
 	case "partition":
 		why = "it has become a partition of " + f.Detail
-		fix = "name that table in usage.tables." + f.Source + ".table, and " + MigrateUp +
-			". Keep the entry's name, by which weir knows the rows that it has billed"
+		fix = "put the partitioned table's name into usage.tables." + f.Source + ".table, and " + MigrateUp +
+			". Don't rename the entry: weir recognises the rows that it has billed by that name"
 	case "replicated":
 		why = "logical replication writes to " + f.Detail
 		fix = "follow the table on the publisher instead, or take it out of the subscription"
@@ -112,10 +116,11 @@ func unseenWrites(f fault) problem.Case {
 // unfollowed explains a row of weir.unfollowed_namesakes.
 func unfollowed(f fault) problem.Case {
 	return notFollowed.New(
-		"if a table holds copies or moved rows, or isn't meant to be billed, put `weir: not billed` into its comment, or "+
-			"into its schema's: an entry would bill such rows twice. Only if its rows were never billed, add an entry to "+
-			"usage.tables, with a `since` for them, and run `weir migrate up`. If that lists them as unbilled, "+
-			"`weir usage settle --table ENTRY --why missed` bills them. docs/billing/following.md has a recipe for a schema for "+
-			"each tenant, which needs no entries",
-		"these tables have rows, and the name and columns of usage.tables.%s, but nothing bills them: %s", f.Source, f.Detail)
+		"if a table isn't meant to be billed, or holds copies of billed rows, put `weir: not billed` into the COMMENT of the "+
+			"table or of its schema. Don't add it to usage.tables, which would bill copies twice. If a table's rows were "+
+			"never billed and should be, add it to usage.tables with a `since`, and run `weir migrate up`. If that lists the "+
+			"rows as unbilled, bill them with `weir usage settle --table ENTRY --why missed`. If each tenant has its own "+
+			"schema, see docs/billing/following.md",
+		"tables in other schemas have the same name and columns as the table of usage.tables.%s, but their rows aren't billed: %s",
+		f.Source, f.Detail)
 }

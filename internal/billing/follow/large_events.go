@@ -33,8 +33,8 @@ var largeEvents = problem.Topic{Check: "usage", Button: topic.Button, Path: topi
 
 var largeEventsReason = reason{general: cause{
 	what: "events exceed their meter's max_value",
-	advice: "Bill an event only if its quantity is real, or together with its correction. If it is a row of a followed table and " +
-		"wrong, correct the row first. Dismiss any other wrong event, and record what was really used as a new one.",
+	advice: "Bill an event if its quantity is right, or if you also bill a correction of it. If a wrong event is a row of a " +
+		"followed table, correct that row first. Dismiss any other wrong event, and record the real usage as a new event.",
 }}
 
 // LargeEvent is an event that waits, since it exceeds its meter's max_value.
@@ -83,10 +83,10 @@ func payingTenants(usage []Waiting) (tenants []string) {
 	return tenants
 }
 
-// words describes the event, as in: 5,000 tokens of acme at 2026-03-01 14:00:00 UTC.
+// words describes the event, as in: 5,000 tokens of acme at 2026-03-01T14:00:00Z (id 7 in weir.large_events).
 func (e LargeEvent) words() string {
 	usage := unbilled.Add([]unbilled.Part{unbilled.PartOf(e.Meter, e.Tenant, e.Value, 1)})
-	return sanitize.Line(usage.Whose() + " at " + e.At.UTC().Format(time.DateTime) + " UTC")
+	return sanitize.Line(fmt.Sprintf("%s at %s (id %d in weir.large_events)", usage.Whose(), units.Time(e.At), e.ID))
 }
 
 // largeEventsProblem is Problem for a backlog that has Events. It offers a decision about each, and one about all.
@@ -102,7 +102,8 @@ func (b Backlog) largeEventsProblem() problem.Case {
 	if count > 1 {
 		text = fmt.Sprintf("%s exceed their meter's max_value, and aren't billed until you decide. That is %s. The largest is %s.",
 			units.Plural(count, "event"), b.Usage().Whose(), largest.words())
-		fix = fmt.Sprintf("%s `%s` lists the events and previews their bill. `--id` selects one, and `--dismiss` gives them up.",
+		fix = fmt.Sprintf("%s `%s` lists the events and previews their bill. Add `--id ID` to select one event, and "+
+			"`--dismiss` to give the selected events up.",
 			b.Advice(), b.settleCommand())
 	}
 	if b.Corrected != "" {
@@ -119,7 +120,8 @@ func (b Backlog) largeEventsProblem() problem.Case {
 	p.Since = b.since()
 	for _, e := range b.Events {
 		p.Offer(problem.Decision{
-			Tenant: e.Tenant, Meter: e.Meter, Amount: e.Value, Text: "The event of " + e.At.UTC().Format(time.DateTime) + " UTC",
+			Tenant: e.Tenant, Meter: e.Meter, Amount: e.Value,
+			Text: fmt.Sprintf("The event of %s (id %d)", units.Time(e.At), e.ID),
 			Args: problem.Args{"id": strconv.FormatInt(e.ID, 10)},
 		})
 	}

@@ -13,7 +13,8 @@ var oldEvents = problem.Topic{Check: "usage", Button: topic.Button, Path: topic.
 	Title: "Old events may be repeats"})
 
 var oldEventsReason = reason{general: cause{
-	what: "events came later than usage.dedupe_window, so weir can't tell by their ids whether they are repeats",
-	advice: "`SELECT data FROM weir.waiting_usage WHERE reason = 'forgotten'` lists them. Bill them if the producer " +
-		"hasn't sent them before, and otherwise dismiss them. `--tenant` decides for one tenant.",
+	what: "events were older than usage.dedupe_window when they arrived, so weir can't tell by their ids whether they are " +
+		"repeats",
+	advice: "`SELECT data FROM weir.waiting_usage WHERE reason = 'forgotten'` lists them. Bill them if the producer hasn't " +
+		"sent them before, and otherwise dismiss them. To decide for one tenant only, add `--tenant`.",
 }}

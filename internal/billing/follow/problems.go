@@ -28,13 +28,13 @@ var (
 	takenBack = topic.Declare(problem.Kind{Code: "tables.taken_back", Severity: problem.Note,
 		Title: "Repeated rows were taken back"})
 	earlierSettings = topic.Declare(problem.Kind{Code: "tables.earlier_settings", Severity: problem.Note,
-		Title: "Earlier bills stand"})
+		Title: "Usage stays billed as under earlier settings"})
 	uncompared = topic.Declare(problem.Kind{Code: "tables.uncompared", Severity: problem.Ticket,
 		Title: "A table isn't fully compared"})
 	ComparisonFails = topic.Declare(problem.Kind{Code: "tables.comparison", Severity: problem.Ticket,
 		Title: "Followed tables aren't compared"})
 	UpkeepFails = problem.Topic{Check: "usage"}.Declare(problem.Kind{Code: "usage.tables", Severity: problem.Ticket,
-		Title: "Late tenants and refunds aren't looked up"})
+		Title: "Changes to followed tables aren't processed"})
 )
 
 // The answers to usage that a table has set aside. Rows that only wait for a repair have none, which would discard them.
@@ -67,7 +67,7 @@ var (
 	beforeUpgrade = topic.Declare(problem.Kind{Code: "tables.before_upgrade", Severity: problem.Ticket, Answers: billOrDismiss,
 		Title: "Older rows differ from what was billed"})
 	resizedRows = topic.Declare(problem.Kind{Code: "tables.resized", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "Running rows have another size"})
+		Title: "Rows billed by duration have changed size"})
 	loadedRows = topic.Declare(problem.Kind{Code: "tables.loaded", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Rows came from a dump or a copy"})
 	reinsertedRows = topic.Declare(problem.Kind{Code: "tables.reinserted", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
@@ -79,7 +79,7 @@ var (
 	resetCounters = topic.Declare(problem.Kind{Code: "tables.reset", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
 		Title: "Counters may have been reset or corrected"})
 	untracedRows = topic.Declare(problem.Kind{Code: "tables.untraced", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,
-		Title: "weir can't tell what changed events have cost"})
+		Title: "weir can't tell what changed events were billed"})
 	stoppedRows = topic.Declare(problem.Kind{Code: "tables.stopped", Severity: problem.Ticket, Answers: onlyDismiss,
 		Title: "New rows have no quantity"})
 	changedLevel = topic.Declare(problem.Kind{Code: "tables.level", Severity: problem.Ticket, Money: true, Answers: billOrDismiss,

@@ -112,9 +112,12 @@ func (s Settings) Validate() error {
 		wrong.Check(word.MatchString(name), at, "use a name of up to 50 small letters, digits and _, and set table")
 		wrong.Check(t.Table == "" || qualified.MatchString(t.Table), at+".table", "write it as in public.requests")
 		wrong.Check(t.Tenant != "", at+".tenant", "is missing: name the column that says whose row it is")
-		wrong.Check((t.At == "") == t.counters(), at+".at", "events need a time, and counters have none")
-		wrong.Check(!s.NeedsCounters(name), at+".at", "moves with each change: name a time that stays, or set rows to counters")
-		wrong.Check(t.Day+t.PeriodStart == "" || t.Rows == "counters", at+".rows", "set it to counters, which day and period_start are for")
+		wrong.Check((t.At == "") == t.counters(), at+".at", "set it if the rows are events, and leave it out if they are "+
+			"counters")
+		wrong.Check(!s.NeedsCounters(name), at+".at", "changes with each update of a row: name a time that never changes, "+
+			"such as created_at, or set rows to counters")
+		wrong.Check(t.Day+t.PeriodStart == "" || t.Rows == "counters", at+".rows", "set it to counters: day and period_start "+
+			"are only for counters")
 		wrong.Check(t.Day == "" || t.PeriodStart == "", at+".day", "says the same as period_start: keep one of them")
 		wrong.Check((t.PeriodStart == "") == (t.PeriodEnd == ""), at+".period_end", "a period needs both period_start and period_end")
 		wrong.Check(t.Reinserted == "" || t.Until == "" && t.At+t.Day+t.PeriodStart != "", at+".reinserted",
@@ -128,14 +131,16 @@ func (s Settings) Validate() error {
 			feed := [3]string{t.Relation(name), t.Where, meter}
 			wrong.Check(!fed[feed], at, "another entry bills it from the same rows: keep one of them")
 			fed[feed] = true
-			wrong.Check(aggregate != "", at, "is none of usage.meters: add it there")
+			wrong.Check(aggregate != "", at, "isn't in usage.meters: add it there")
 			wrong.Check(aggregate != "unique" || m.Key != "", at+".key", "is missing: name what the meter counts")
-			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique, and for time_weighted without until")
-			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "until needs the aggregate time_weighted")
+			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique meters, and for time_weighted meters of a table "+
+				"without until: remove it")
+			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has until, so this meter needs the "+
+				"aggregate time_weighted")
 			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
 				"a row with until runs until its end: remove the meter's expire_after")
 			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,
-				"counters need the aggregate sum, and have no since")
+				"the table's rows are counters, so this meter needs the aggregate sum, and can't have since")
 		}
 	}
 	return wrong.Err()

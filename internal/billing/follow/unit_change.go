@@ -75,8 +75,8 @@ func (b Backlog) doubtAbout(m comparedMeter) string {
 			unread = w.Rows
 		case !w.unexplained():
 		case m.NewSettings != nil && w.Since != nil && w.Since.Before(*m.NewSettings):
-			return "Don't bill this yet: the settings have changed since weir found it. " +
-				"Run `weir usage audit --compare`, which withdraws what no longer differs."
+			return "Don't bill this yet: the settings have changed since weir found it. Run `weir usage audit --compare`, " +
+				"which compares the table again, and removes the differences that are gone."
 		default:
 			differing += w.Rows
 		}
@@ -86,9 +86,9 @@ func (b Backlog) doubtAbout(m comparedMeter) string {
 		return ""
 	}
 	differing += unread
-	return fmt.Sprintf("Check the settings first, since %d of %d compared rows differ: if the column has another unit "+
-		"or meaning now, correct usage.tables.%s.meters.%s.value and run `weir migrate up`, and the next comparison "+
-		"withdraws this. Bill this only if the settings are right.",
+	return fmt.Sprintf("Check the settings first, since %d of %d compared rows differ. If the column has a different unit or "+
+		"meaning now, correct usage.tables.%s.meters.%s.value and run `weir migrate up`. The next comparison then removes "+
+		"this difference. Bill it only if the settings are right.",
 		differing, max(differing, m.Rows), b.Source, m.Meter)
 }
 
@@ -107,11 +107,12 @@ func (c Comparison) StaysBilled() (p problem.Case, found bool) {
 		return p, false
 	}
 	e := c.Result.EarlierBills
-	fix := "that is right for a new price; if the earlier settings were wrong, refund or bill the difference: " + howToCorrect
+	fix := "if you only changed a price, nothing needs to be done. If the earlier settings were wrong, refund or bill the " +
+		"difference: " + howToCorrect
 	p = earlierSettings.New(fix,
-		"%s of `%s` stay billed for %s of %s from %s to %s, for which today's settings give %s",
+		"%s of `%s` stay billed for %s of %s from %s to %s. The current settings would bill %s for those rows",
 		units.Thousands(e.Billed.String()), c.Meter, units.Plural(e.Rows, "row"), c.Table,
-		e.From.UTC().Format(time.RFC3339), e.To.Add(time.Second).UTC().Format(time.RFC3339),
+		units.Time(e.From), units.Time(e.To.Add(time.Second)),
 		units.Thousands(e.Value.String()))
 	p.Amount = e.Billed.Sub(e.Value).String()
 	return p, true
@@ -160,8 +161,10 @@ func (c *Comparer) AfterNewSettings(ctx context.Context, applied []string) (all 
 			all = append(all, p)
 		} else if !table.Compared() {
 			all = append(all, earlierSettings.New(
-				"if those were wrong, `weir usage audit --compare` says by how much; to refund it, "+howToCorrect,
-				"what the earlier settings have billed of `%s` for rows of %s stays billed", table.Meter, table.Table))
+				"if the earlier settings were wrong, `weir usage audit --compare` says by how much. To refund the "+
+					"difference, "+howToCorrect,
+				"the new settings don't change the `%s` that the earlier settings billed for existing rows of %s",
+				table.Meter, table.Table))
 		}
 	}
 	return all, err

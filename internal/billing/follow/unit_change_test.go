@@ -47,7 +47,7 @@ func TestColumnChangesItsUnitBeforeTheSettings(t *testing.T) {
 	a.compare()
 	a.compare()
 	a.bills("a 515 !missed")
-	a.advises("Billing refunds the excess", "!Check the settings")
+	a.advises("refunds the excess", "!Check the settings")
 	a.decide("missed", true)
 	a.compare()
 	a.bills("a 20")

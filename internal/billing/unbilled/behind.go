@@ -28,7 +28,7 @@ func ReadBehind(ctx context.Context, db fetch.DB, lanes []string) ([]Part, error
 		var state, amount string
 		err = row.Scan(&p.Meter, &p.Tenant, &p.Customer, &state, &amount)
 		p.Reason = "behind." + state
-		p.Why = "It gathers behind items that are " + state
+		p.Why = "It waits behind earlier items that are " + state
 		p.Quantity = QuantityOf(amount)
 		return p, err
 	})

@@ -56,9 +56,9 @@ func CorrectedWords(all []Corrected) string {
 	}
 	var said []string
 	for _, c := range all[:min(len(all), mostNamed)] {
-		said = append(said, fmt.Sprintf("The event of %s `%s` for tenant `%s` at %s UTC seems to have a correction of %s, which is "+
-			"already billed: billing the event gives the net %s.", units.Thousands(c.Value), c.Meter, c.Tenant,
-			c.At.UTC().Format(time.DateTime), units.Thousands(c.Correction), units.Thousands(c.Net)))
+		said = append(said, fmt.Sprintf("The event of %s `%s` for tenant `%s` at %s seems to have a correction of %s, which "+
+			"is already billed. If you bill the event too, the two add up to %s.", units.Thousands(c.Value), c.Meter, c.Tenant,
+			units.Time(c.At), units.Thousands(c.Correction), units.Thousands(c.Net)))
 	}
 	if more := len(all) - mostNamed; more > 0 {
 		said = append(said, units.Agreeing(more, "more event has", "more events have")+" such a correction.")

@@ -79,8 +79,9 @@ func (e Escapes) Offer(c *problem.Case) {
 
 var (
 	billEscapes = &problem.Answer{Verb: "bill the difference", Name: "bill escaped rows", Apply: settleEscapes("billed"),
-		Title:  "Bill these rows as they are now",
-		Effect: "weir records the difference to what it has counted, at each row's time. Your table stays as it is."}
+		Title: "Bill these rows as they are now",
+		Effect: "weir bills the difference between each row and what it has counted for that row, dated at the row's time. " +
+			"Your table stays as it is."}
 	dismissEscapes = &problem.Answer{Verb: "dismiss", Name: "dismiss escaped rows", Apply: settleEscapes("dismissed"),
 		Title:  "Leave the bill as it is",
 		Effect: "weir forgets these writes, and bills only what it has counted. This can't be undone."}
@@ -95,7 +96,7 @@ func settleEscapes(outcome string) func(context.Context, pgx.Tx, problem.Args) (
 		}
 		i := slices.IndexFunc(found, func(e Escapes) bool { return e.Source == args["source"] && e.What == args["what"] })
 		if i < 0 {
-			return problem.Settled{}, errors.New("no such rows are left")
+			return problem.Settled{}, errors.New("none of these rows still waits for a decision")
 		}
 		e := found[i]
 		_, err = tx.Exec(ctx, `SELECT weir.settle_escaped('source_' || $1, $2, $3)`, e.Source, e.IDs, outcome == "billed")

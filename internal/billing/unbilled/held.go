@@ -63,8 +63,9 @@ VALUES ($1, $2, $3, nullif(EXISTS (SELECT FROM weir.payers WHERE exporter = $2 A
 
 // SetCustomer gives a tenant its first customer in the lane of a meter.
 var SetCustomer = &problem.Answer{Verb: "set customer", Name: "set customer", Asks: "customer", Apply: setCustomer,
-	Title:  "Bill this tenant's usage to a customer",
-	Effect: "weir adds a row to weir.customers. It holds for the usage that waits, and for all that follows."}
+	Title: "Bill this tenant's usage to a customer",
+	Effect: "weir adds a row to weir.customers. This customer then pays for the tenant's waiting usage, and for all its " +
+		"later usage."}
 
 func setCustomer(ctx context.Context, tx pgx.Tx, args problem.Args) (problem.Settled, error) {
 	settled := problem.Settled{Outcome: "billed"}

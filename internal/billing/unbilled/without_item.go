@@ -50,7 +50,7 @@ func (g Gathering) Read(ctx context.Context, db fetch.DB) (Usage, error) {
 	rows := fetch.Rows(ctx, db, "add up the usage that has no item", withoutItemSQL, g.Tenants, g.Lanes, g.Behind)
 	parts, err := fetch.Collect(rows, func(row pgx.CollectableRow) (Part, error) {
 		var amount string
-		p := Part{Reason: "no_item", Why: "It has no item yet"}
+		p := Part{Reason: "no_item", Why: "It isn't in an item to send yet"}
 		err := row.Scan(&p.Meter, &p.Tenant, &amount)
 		p.Quantity = QuantityOf(amount)
 		return p, err
