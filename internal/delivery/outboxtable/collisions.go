@@ -31,9 +31,11 @@ func (s Settings) Collisions(ctx context.Context, db fetch.DB, label string, lab
 	for _, name := range names {
 		all = append(all, Warning{
 			Subscription: name,
-			Text: "its references don't name this database, so they can collide with another's. If a tenant has rows " +
-				"with the same key in both, the destination takes one for a repeat, and drops it",
-			Fix: fmt.Sprintf("set subscriptions.%s.key_version: %d and run weir migrate up; new items then get each database's label",
+			Text: "the subject_ref of its items doesn't name this database, so items of two databases can get the same " +
+				"identifier. If a tenant has rows with the same primary key in both, the destination drops one of them as a " +
+				"repeat",
+			Fix: fmt.Sprintf("set subscriptions.%s.key_version: %d and run weir migrate up; the subject_ref of each new item "+
+				"then has its database's label",
 				name, max(s[name].KeyVersion, 1)+1),
 		})
 	}

@@ -125,8 +125,8 @@ func (s Settings) Validate(lanes map[string]bool) setting.Problems {
 		}
 		e.validate(&wrong, at, lanes)
 		rows := [2]string{e.Table, e.Pending}
-		wrong.Check(!taken[rows], at, "another entry takes the same rows, and only one of them would get each: "+
-			"keep one entry, and give it an item for each lane, as in items: {events: {}, hooks: {}}")
+		wrong.Check(!taken[rows], at, "another entry takes the same rows, and each row would go to only one of the two "+
+			"entries: keep one entry, and give it an item for each lane, as in items: {events: {}, hooks: {}}")
 		taken[rows] = true
 	}
 	return wrong
@@ -145,8 +145,9 @@ func (e Entry) validate(wrong *setting.Problems, at setting.Path, lanes map[stri
 		at := at + setting.Path(".items."+name)
 		wrong.Check(laneName.MatchString(name), at, "use a name of up to 63 small letters, digits and _")
 		bills, known := lanes[cmp.Or(item.Lane, name)]
-		wrong.Check(known, at+".lane", "there is no lane %s: name the item after one of lanes, or set lane", cmp.Or(item.Lane, name))
-		wrong.Check(!bills || item.Mode != "", at+".mode", "is missing: write live or test, as the key of its lane is")
+		wrong.Check(known, at+".lane", "there is no lane %s: give the item the name of one of your lanes, or set its lane",
+			cmp.Or(item.Lane, name))
+		wrong.Check(!bills || item.Mode != "", at+".mode", "is missing: write live or test, to match the lane's API key")
 		wrong.Check(item.TenantKey != "" || e.OrderKey != "", at+".tenant_key",
 			"is missing: name the column that says whose row it is, or write a text in single quotes")
 		wrong.Check(len(item.MappingVersion) <= 63, at+".mapping_version", "has more than 63 characters: shorten it")

@@ -18,21 +18,25 @@ func (e Entry) triggerWarnings(facts triggerFacts) []Warning {
 	var all []Warning
 	for _, function := range facts.SuperuserFunctions {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("each move runs %s, a trigger of %s, as a superuser", function, e.Table),
-			Fix:  "let ordinary roles own that function and the schema weir, as docs/operate/roles.md shows",
+			Text: fmt.Sprintf("the trigger function %s of %s runs as a superuser whenever weir marks or deletes a row",
+				function, e.Table),
+			Fix: "let ordinary roles own that function and the schema weir, as docs/operate/roles.md shows",
 		})
 	}
 	for _, function := range facts.OpenPathFunctions {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("%s, a trigger of %s, finds a relay's temporary tables before yours, so a relay's role can run SQL with its rights",
+			Text: fmt.Sprintf("the trigger function %s of %s looks for temporary tables before your own tables. So a relay's "+
+				"role could create one, and run SQL with that function's privileges",
 				function, e.Table),
-			Fix: fmt.Sprintf("end its path with pg_temp, as in ALTER FUNCTION %s SET search_path = public, pg_temp", function),
+			Fix: fmt.Sprintf("end the function's search_path with pg_temp, as in ALTER FUNCTION %s SET search_path = public, pg_temp",
+				function),
 		})
 	}
 	if roles := strings.Join(facts.TriggerRoles, ", "); roles != "" {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("%s may add a trigger to %s, which each move would run as %s", roles, e.Table, facts.Mover),
-			Fix:  fmt.Sprintf("REVOKE TRIGGER ON %s FROM %s", e.Table, roles),
+			Text: fmt.Sprintf("%s may add a trigger to %s, and that trigger would run as %s whenever weir marks or deletes a row",
+				roles, e.Table, facts.Mover),
+			Fix: fmt.Sprintf("REVOKE TRIGGER ON %s FROM %s", e.Table, roles),
 		})
 	}
 	return all

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Warning is something about an outbox table that works, but not as its user will expect.
@@ -60,8 +61,9 @@ func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([
 			return nil
 		}
 		return []Warning{{
-			Text: fmt.Sprintf("inserts into %s wake no relay, so its rows wait for up to %v", e.Table, e.Interval),
-			Fix:  "run weir migrate up as a role that owns the table and may create a publication",
+			Text: fmt.Sprintf("inserts into %s wake no relay, so its rows wait for up to %s",
+				e.Table, units.Duration(e.Interval)),
+			Fix: "run weir migrate up as a role that owns the table and may create a publication",
 		}}
 	})
 	if err != nil {
@@ -69,7 +71,7 @@ func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([
 	}
 	for name, e := range sorted.Map(s.Tables()) {
 		const sql = `SELECT coalesce(pages, 0) FROM weir.outbox_table_state($1, measure => true)`
-		pages, err := fetch.Value[int64](ctx, db, "measure a look at "+e.Table, sql, name)
+		pages, err := fetch.Value[int64](ctx, db, "measure the search for pending rows in "+e.Table, sql, name)
 		if err != nil {
 			return nil, err
 		}
@@ -91,13 +93,14 @@ func (s Settings) Slowdowns(ctx context.Context, db fetch.DB, streaming bool) ([
 const mostPages = 200
 
 func (e Entry) expensiveLook(facts tableFacts, pages int64) Warning {
-	text := fmt.Sprintf("each look for pending rows reads %d pages of %s, because of dead rows", pages, e.Table)
+	text := fmt.Sprintf("each search for pending rows reads %d pages of %s, because of dead rows", pages, e.Table)
 	fix := "end old transactions, which keep dead rows, and run VACUUM " + e.Table
 	switch {
 	case e.Pending == "" && facts.WholeIndex:
 		return Warning{Text: text, Fix: fix}
 	case e.Pending != "" && facts.PartialIndex:
-		return Warning{Text: text + " or an index that doesn't fit", Fix: fix + "; if that doesn't help, compare the index's condition with pending"}
+		return Warning{Text: text + " or an index that doesn't fit", Fix: fix + "; if that doesn't help, check that the " +
+			"index's WHERE matches the setting pending"}
 	}
 	index := fmt.Sprintf("CREATE INDEX CONCURRENTLY ON %s (%s)", e.Table, e.OrderBy)
 	if e.Pending != "" {
@@ -105,7 +108,8 @@ func (e Entry) expensiveLook(facts tableFacts, pages int64) Warning {
 	}
 	return Warning{
 		Text: text + " or a missing index",
-		Fix:  fix + "; if that doesn't help, create an index like this, without any comparison with the time: " + index,
+		Fix: fix + "; if that doesn't help, create this index, but leave any comparison with the current time out of its " +
+			"WHERE: " + index,
 	}
 }
 
@@ -168,13 +172,14 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 	if e.deletes() && len(facts.Cascades) > 0 {
 		all = append(all, Warning{
 			Text: fmt.Sprintf("deleting a row of %s also deletes its rows in %s", e.Table, strings.Join(facts.Cascades, " and ")),
-			Fix:  "if you still need those, mark the rows instead, with after_move: set …",
+			Fix:  "if you still need those rows, have weir mark the sent rows instead of deleting them, with after_move: set …",
 		})
 	}
 	if facts.UnwatchedSequence != "" && e.Key == "" {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("weir may not read %s, so it may miss a restart that gives new rows old identifiers", facts.UnwatchedSequence),
-			Fix:  fmt.Sprintf("GRANT SELECT ON SEQUENCE %s TO %s, and run weir migrate up", facts.UnwatchedSequence, pgx.Identifier{facts.Mover}.Sanitize()),
+			Text: fmt.Sprintf("weir lacks the privilege to read the sequence %s. If that is restarted, weir may not notice "+
+				"that new rows get the identifiers of old ones", facts.UnwatchedSequence),
+			Fix: fmt.Sprintf("GRANT SELECT ON SEQUENCE %s TO %s, and run weir migrate up", facts.UnwatchedSequence, pgx.Identifier{facts.Mover}.Sanitize()),
 		})
 	}
 	all = append(all, e.sequenceWarnings(facts)...)
@@ -187,8 +192,9 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 	}
 	if len(facts.Unlisted) > 0 {
 		all = append(all, Warning{
-			Text: "other schemas have such a table too, and nothing moves its rows: " + strings.Join(facts.Unlisted, ", "),
-			Fix:  "give each an entry of its own in subscriptions",
+			Text: "other schemas have a table of the same name, whose rows weir doesn't " +
+				"send: " + strings.Join(facts.Unlisted, ", "),
+			Fix: "give each of those tables its own entry in subscriptions",
 		})
 	}
 	return all
@@ -215,15 +221,16 @@ func (e Entry) sequenceWarnings(facts tableFacts) []Warning {
 		sql = quotedText.ReplaceAllString(sql, " ")
 		if i := slices.IndexFunc(facts.SequenceColumns, func(column string) bool { return hasWord(sql, column) }); i >= 0 {
 			all = append(all, Warning{
-				Text: fmt.Sprintf("%s is built from %s, which comes from a sequence. If that is restarted, "+
-					"new rows that equal old ones are dropped as repeats%s", setting, facts.SequenceColumns[i], further),
-				Fix: "build it from the event's own id, such as a UUID, or leave it out, so that weir goes by the primary key and drops no new row",
+				Text: fmt.Sprintf("%s is built from %s, which comes from a sequence. If the sequence is restarted, new rows "+
+					"that equal old ones are dropped as repeats%s", setting, facts.SequenceColumns[i], further),
+				Fix: "build it from the event's own id, such as a UUID. Or leave the setting out: weir then uses the primary " +
+					"key, and drops no new row",
 			})
 		}
 	}
 	check("key", e.Key, "")
 	for name, item := range sorted.Map(e.Items) {
-		check("items."+name+".subject_ref", item.SubjectRef, ". With several databases, their references can collide too")
+		check("items."+name+".subject_ref", item.SubjectRef, ". Rows of different databases can also get the same subject_ref")
 	}
 	return all
 }
@@ -249,17 +256,19 @@ func (e Entry) orderWarning(facts tableFacts) (Warning, bool) {
 	w := Warning{Fix: e.orderFix(facts)}
 	switch {
 	case coarseTime.MatchString(facts.OrderType):
-		w.Text = fmt.Sprintf("%s is a %s, which can't tell quick transactions apart, so their rows may be sent out of order", column, facts.OrderType)
+		w.Text = fmt.Sprintf("%s is a %s, which is too coarse to order transactions that follow each other quickly, so their "+
+			"rows may be sent out of order", column, facts.OrderType)
 	case transactionStart.MatchString(facts.OrderDefault):
 		w.Text = fmt.Sprintf("%s is the time at which a transaction began, so the rows of two overlapping transactions may be sent out of order", column)
 	case facts.OrderType == "uuid" && !strings.Contains(facts.OrderDefault, "v7("), randomDefault.MatchString(facts.OrderDefault):
 		w.Text = fmt.Sprintf("%s is random unless it is a UUID of version 7, so rows may be sent in any order", column)
 	case facts.CachedSequence != "":
-		w.Text = fmt.Sprintf("each session draws its own range of values for %s, so the rows of two sessions may be sent out of order", column)
+		w.Text = fmt.Sprintf("each session caches its own range of sequence values for %s, so the rows of two sessions may "+
+			"be sent out of order", column)
 		w.Fix = fmt.Sprintf("ALTER SEQUENCE %s CACHE 1", facts.CachedSequence)
 	case facts.Step > 1:
-		w.Text = fmt.Sprintf("%s counts in steps of %d. If each process of your application fills a step on its own, as "+
-			"Hibernate does, their rows may be sent out of order", facts.OrderSequence, facts.Step)
+		w.Text = fmt.Sprintf("%s counts in steps of %d. If each process of your application hands out the ids within a step "+
+			"by itself, as Hibernate does, their rows may be sent out of order", facts.OrderSequence, facts.Step)
 	case facts.Undrawn:
 		w.Text = fmt.Sprintf("%s has had values that its sequence never gave. If your application chooses them, "+
 			"rows may be sent out of order", column)

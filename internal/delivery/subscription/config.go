@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/setting"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Config says how a relay follows a subscription.
@@ -28,8 +29,10 @@ var word = regexp.MustCompile(`^[a-z][a-z0-9_]{0,49}$`)
 func Validate(all map[string]Config) setting.Problems {
 	var wrong setting.Problems
 	for name, one := range sorted.Map(all) {
-		wrong.Check(word.MatchString(name), "subscriptions", "%s is no name of a subscription: use up to 50 small letters, digits and _", name)
-		wrong.Check(one.Interval <= heartbeat, setting.Path("subscriptions."+name+".interval"), "%v: must be at most 1m", one.Interval)
+		wrong.Check(word.MatchString(name), "subscriptions", "%s isn't a valid name for a subscription: use up to 50 small "+
+			"letters, digits and _", name)
+		wrong.Check(one.Interval <= heartbeat, setting.Path("subscriptions."+name+".interval"), "%s: must be at most 1m",
+			units.Duration(one.Interval))
 	}
 	return wrong
 }

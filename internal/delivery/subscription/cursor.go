@@ -20,9 +20,12 @@ type position struct {
 }
 
 var (
-	errUnknown = errors.New("the database doesn't have it: create its view and call weir.subscribe(), as docs/relay/tables.md shows")
-	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: it waits until they pass its cursor; see docs/relay/tables.md")
-	errCopied  = errors.New("its rows carry transaction ids that this server hasn't given out, as after a dump: subscribe again, as docs/relay/tables.md shows under Copies")
+	errUnknown = errors.New("the database doesn't have this subscription: create its view and call weir.subscribe(), as " +
+		"docs/relay/tables.md shows")
+	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: no row is sent until they " +
+		"pass the last id that the subscription has read; see docs/relay/tables.md")
+	errCopied = errors.New("its rows carry transaction ids that this server hasn't given out, as after a restore from a " +
+		"dump, so no row is sent: subscribe again, as docs/relay/tables.md shows under Copies")
 )
 
 var stateSQL = cursor.StateSQL(`'subscription_' || name`)

@@ -17,7 +17,7 @@ func TestNoRowEscapes(t *testing.T) {
 		"deleted":     {order + `DELETE FROM orders WHERE id = 4`, "1 deleted", bill("deleted"), "4"},
 		"completed":   {`UPDATE orders SET labels = 9 WHERE id = 2`, "1 changed", bill("changed"), "2"},
 		"held":        {`DELETE FROM orders WHERE id = 3`, "1 deleted", `UPDATE weir.escaped_rows SET data = data || '{"account": "a"}';` + bill("deleted"), "3"},
-		"never final": {`INSERT INTO orders (account, labels, weir_orders) VALUES ('a', 1, '1')`, "no condition makes them final", `UPDATE orders SET weir_orders = DEFAULT WHERE id = 4`, "4"},
+		"never final": {`INSERT INTO orders (account, labels, weir_orders) VALUES ('a', 1, '1')`, "no condition for final rows", `UPDATE orders SET weir_orders = DEFAULT WHERE id = 4`, "4"},
 		"replaced": {`ALTER TABLE orders RENAME TO old; CREATE TABLE orders (LIKE old INCLUDING ALL);` + order, "was replaced",
 			`INSERT INTO orders SELECT * FROM old WHERE id = 3;` + mapping(`id AS key, '{}'::jsonb AS payload FROM orders; SELECT weir.guard('subscription_orders')`), "4"},
 	} {

@@ -66,11 +66,13 @@ func (f *fallbacks) searched(r moved) {
 
 func (f *fallbacks) logCause(why decline) {
 	if why.cause == "error" {
-		f.log.Warn("moves fall back to a slower way after an error; no row is lost", "sqlstate", why.errorCode,
+		f.log.Warn("the fast query that moves the table's rows into weir's outbox keeps failing, so weir uses a "+
+			"slower query; no row is lost", "sqlstate", why.errorCode,
 			"hint", "if the table has changed, run weir migrate up")
 		return
 	}
-	f.log.Info("some moves fall back to a slower way", "cause", describeCause(why.cause))
+	f.log.Info("weir sometimes needs a slower query to move the table's rows into its outbox; no row is lost",
+		"cause", describeCause(why.cause))
 }
 
 func describeCause(cause string) string {
@@ -80,7 +82,7 @@ func describeCause(cause string) string {
 	case "row":
 		return "rows change during the move"
 	case "repeated":
-		return "rows have their items already"
+		return "pending rows already have items in weir's outbox"
 	case "sequence":
 		return "rows have lower keys than rows that were moved before"
 	}

@@ -12,7 +12,7 @@ func (w outboxWorld) fellBack(count int64, lines int) {
 	if got := w.mover.Fallbacks(); got != count {
 		w.Errorf("want %d fallbacks, got %d", count, got)
 	}
-	if got := strings.Count(w.log.String(), "fall back"); got != lines {
+	if got := strings.Count(w.log.String(), "slower query"); got != lines {
 		w.Errorf("want %d lines about fallbacks, got:\n%s", lines, w.log)
 	}
 }

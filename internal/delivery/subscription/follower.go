@@ -135,14 +135,17 @@ func (f *Follower) note(done Result, err error) {
 	switch failed := f.Failing.Swap(err != nil); {
 	case err != nil && (!failed || err.Error() != f.failure):
 		f.failure = err.Error()
-		f.log.Error("the subscription's rows wait", "error", pgerr.Text(err), "hint", "run weir doctor",
+		f.log.Error("the subscription's rows can't become items, so they aren't sent",
+			"error", pgerr.Text(err), "hint", "run weir doctor",
 			"problem", Failing.Code)
 	case err == nil && failed:
 		f.log.Info("the subscription's rows become items again", "problem", Failing.Code)
 	}
 	if len(done.Held) > 0 {
-		f.log.Warn("rows can't become items, and are held; all others go on", "rows", len(done.Held), "row", done.Held[0].Key,
-			"error", done.Held[0].Error, "hint", "correct the rows or their mapping; weir subscriptions lists them",
+		f.log.Warn("some rows can't become items, so they aren't sent; weir goes on with the other rows",
+			"rows", len(done.Held), "row", done.Held[0].Key,
+			"error", done.Held[0].Error, "hint", "correct the rows, or the subscription's settings or view; weir "+
+				"subscriptions lists the rows",
 			"problem", RowsHeld.Code)
 	}
 }

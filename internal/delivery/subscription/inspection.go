@@ -43,8 +43,9 @@ func (i *inspection) failed() bool { return time.Since(i.draftAt) < pauseAfterDr
 
 func (i *inspection) foundDraft() {
 	if !i.failed() {
-		i.log.Info("the table has a row that is neither pending nor marked, so each move reads the dead rows too, to keep the order",
-			"hint", "if moves are slow, mark or delete the rows that will never be sent; weir looks again in an hour")
+		i.log.Info("the table has a row that is neither pending nor marked as sent, and may become pending later. To keep "+
+			"the order, weir uses a slower search for pending rows, which also reads dead rows",
+			"hint", "if rows are sent slowly, mark or delete the rows that will never be sent; weir checks again in an hour")
 	}
 	i.draftAt = time.Now()
 }
@@ -59,7 +60,7 @@ func (i *inspection) step(ctx context.Context, db DB, subscription string, waste
 	err := queryRow(ctx, db, []any{&hasDraft, &next, &finished}, sql, subscription, i.nextPage, min(2*wastedPages, mostInspectedPages))
 	switch {
 	case err != nil:
-		return fmt.Errorf("look for drafts: %w", err)
+		return fmt.Errorf("look for rows that are neither pending nor marked: %w", err)
 	case hasDraft:
 		i.foundDraft()
 	default:

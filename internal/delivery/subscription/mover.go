@@ -296,7 +296,7 @@ func (m *mover) noteEmptiedByStream(a attempt) {
 // missing grant.
 func (m *mover) logLostHint(err error) {
 	if err != nil {
-		m.follower.log.Debug("moves go on searching the table", "error", pgerr.Text(err))
+		m.follower.log.Debug("weir keeps using the slower search for pending rows", "error", pgerr.Text(err))
 	}
 }
 
@@ -311,8 +311,10 @@ func nextPageSize(size int, r moved) int {
 // logUnsent logs the rows that have left without a new item.
 func (m *mover) logUnsent(r unsent) {
 	if r.Repeated > 0 {
-		m.follower.log.Warn("pending rows had their items already, which aren't sent again", "items", r.Repeated,
-			"hint", "a row that is set back to pending keeps its identity; if these are new rows, the setting key or subject_ref repeats")
+		m.follower.log.Warn("pending rows had their items already, so weir treats them as repeats, and doesn't send them again",
+			"items", r.Repeated,
+			"hint", "to send an event again, insert a new row instead of setting the old one back to pending; if these are "+
+				"new rows, check that the setting key or subject_ref gives each row a different value")
 	}
 }
 

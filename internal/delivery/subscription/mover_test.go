@@ -85,7 +85,7 @@ func TestBadRowHoldsBackOnlyItsKey(t *testing.T) {
 	w.retryHeld()
 	w.exec(`SELECT emit('b', -1)`)
 	w.sends("-1")
-	if n := strings.Count(w.log.String(), "are held"); n != 1 {
+	if n := strings.Count(w.log.String(), "some rows can't become items"); n != 1 {
 		t.Errorf("the held row was logged %d times", n)
 	}
 

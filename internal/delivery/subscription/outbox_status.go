@@ -63,11 +63,12 @@ func (t outboxTable) problem() string {
 	case t.Error != "":
 		return fmt.Sprintf("no row of %s can be moved (%s): correct the table or the settings, and run weir migrate up", t.Table, t.Error)
 	case t.Unattended:
-		return fmt.Sprintf("no relay has moved its rows for five minutes: add subscriptions.%s to the configuration of a relay; "+
-			"if one has it, its log says why", t.Name)
+		return fmt.Sprintf("no relay has moved its rows for five minutes, so they aren't sent: add subscriptions.%s to the "+
+			"configuration of a running relay. If a relay already has that setting, look for the error in that relay's log",
+			t.Name)
 	case t.Behind:
-		return fmt.Sprintf("relays move its rows, but haven't caught up for five minutes: if the number doesn't fall, "+
-			"check the indexes of %s, and end old transactions", t.Table)
+		return fmt.Sprintf("relays move its rows, but haven't caught up for five minutes: if the number of pending rows "+
+			"doesn't fall, check the indexes of %s, and end old transactions", t.Table)
 	}
 	return ""
 }

@@ -39,7 +39,8 @@ const UnappliedFix = "run weir migrate up with this relay's settings; if the dat
 
 // Cause says why the rows wait.
 func (e *UnappliedError) Cause() string {
-	return "the database lacks this relay's " + strings.Join(e.Settings, ", ") + ", so a moved row could lose an item"
+	return "the database lacks this relay's " + strings.Join(e.Settings, ", ") + ", so a row could be marked or deleted " +
+		"without being sent as this relay's settings ask"
 }
 
 func (e *UnappliedError) Error() string { return e.Cause() + ": " + UnappliedFix }

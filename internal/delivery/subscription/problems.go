@@ -60,11 +60,12 @@ func (in Inspector) checkSubscriptions(ctx context.Context, cases *problem.Found
 			cases.Add(Failing, "compare the table and its settings with docs/relay/own-outbox.md",
 				"subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
 		case hasBacklog(s):
-			cases.Add(Backlogged, "weir subscriptions shows whether their number falls",
+			cases.Add(Backlogged, "run weir subscriptions a few times, to see whether the number of pending rows is falling",
 				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
 		if s.Held > 0 {
-			found := cases.Add(RowsHeld, "correct the rows or their mapping; weir subscriptions lists them",
+			found := cases.Add(RowsHeld, "these rows aren't sent until you correct them, or the subscription's settings or "+
+				"view; weir subscriptions lists the rows with their errors",
 				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = in.mayCarryUsage(ctx, s.Name)
 			if len(s.Sample) > 0 {

@@ -53,11 +53,13 @@ SELECT s.name, s.items, s.skipped, r.waiting, r.held,
                  WHERE subscription = s.name AND retry_at > '-infinity' ORDER BY position LIMIT 10) h),
        s.cut_at,
        CASE WHEN m.filled IS NULL THEN format('no table of its view has the column weir_%s: add it, as docs/relay/tables.md shows', s.name)
-            WHEN NOT m.filled THEN format('new rows aren''t marked: give weir_%s the default pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
+            WHEN NOT m.filled THEN format('new rows aren''t marked, so they aren''t sent: give the column weir_%s the default '
+                                          'pg_current_xact_id(), and set it to DEFAULT in the rows that were missed', s.name)
             WHEN escapes.problem <> '' THEN escapes.problem
-            WHEN NOT m.indexed THEN format('each cut reads the whole table: create an index on weir_%s', s.name)
+            WHEN NOT m.indexed THEN format('each search for new rows reads the whole table: create an index on weir_%s', s.name)
             WHEN s.cut_at < now() - interval '5 minutes'
-            THEN format('no relay has followed it for five minutes: add subscriptions.%s to the configuration of a relay; if one has it, its log says why', s.name)
+            THEN format('no relay has followed it for five minutes, so new rows aren''t sent: add subscriptions.%s to the '
+                        'configuration of a running relay. If a relay already has that setting, look for the error in its log', s.name)
             ELSE '' END
   FROM weir.subscriptions s
  CROSS JOIN weir.view_problem('subscription_' || s.name) escapes

@@ -52,7 +52,8 @@ func readView(ctx context.Context, tx pgx.Tx, subscription string) (view, error)
 		found = append(found, column)
 		switch {
 		case !slices.Contains(known, column):
-			return fmt.Errorf("its view has the column %q, which no item has: rename it or leave it out%s", column, setting.DidYouMean(column, known))
+			return fmt.Errorf("its view has the column %q, which isn't a column of an item: rename it or leave it out%s",
+				column, setting.DidYouMean(column, known))
 		case column == "xact" && kind != "xid8":
 			return fmt.Errorf("the column xact of its view is %s: select the table's column weir_%s, of type xid8", kind, subscription)
 		case column == "key" && !plain: // a cast to a domain would run its owner's code
