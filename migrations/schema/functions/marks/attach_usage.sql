@@ -19,7 +19,7 @@ BEGIN
         RAISE EXCEPTION 'weir.source_%: %', source, coalesce(wrong, 'there is no such view') USING ERRCODE = 'invalid_table_definition';
     ELSIF EXISTS (SELECT FROM weir.windows w WHERE w.source = attach_usage.source)
        OR EXISTS (SELECT FROM weir.strays s WHERE s.source = attach_usage.source) THEN
-        RAISE EXCEPTION 'weir.source_%: another table that was attached as % has been counted', source, source
+        RAISE EXCEPTION 'weir.source_%: weir has already counted usage of another table under the name %', source, source
             USING ERRCODE = 'duplicate_object', HINT = 'Attach this one under another name, so that their usage stays apart.';
     END IF;
     PERFORM weir.close_view('source_' || source);

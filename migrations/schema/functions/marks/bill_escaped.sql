@@ -46,12 +46,15 @@ DECLARE
 BEGIN
     what := replace(what, 'dropped', 'copied'); -- both stand in the table, with a mark that the cursor has passed
     IF tops = '{}' OR (what IN ('copied', 'changed', 'deleted', 'renewed')) IS NOT TRUE THEN
-        RAISE EXCEPTION 'weir.bill_escaped: name the view, as source_NAME or subscription_NAME, and copied, changed, deleted, dropped or renewed' USING ERRCODE = 'invalid_parameter_value';
+        RAISE EXCEPTION 'weir.bill_escaped: the first argument must name the view, as source_NAME or subscription_NAME, and '
+                        'the second must be copied, changed, deleted, dropped or renewed'
+                        USING ERRCODE = 'invalid_parameter_value';
     ELSIF pg_visible_in_snapshot(pg_current_xact_id(), weir.counted(view)) THEN
         RAISE EXCEPTION 'weir.bill_escaped: the server''s transaction ids went backwards: try again when they have passed %', pg_snapshot_xmax(weir.counted(view))
             USING ERRCODE = 'object_not_in_prerequisite_state';
     ELSIF what = 'deleted' AND EXISTS (SELECT FROM weir.escaped_rows r WHERE r.view = bill_escaped.view AND r.what = 'renewed' AND pg_visible_in_snapshot(r.mark, weir.counted(r.view))) THEN
-        RAISE EXCEPTION 'weir.bill_escaped: a deleted row may be a renewed one, which is billed: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
+        RAISE EXCEPTION 'weir.bill_escaped: a deleted row may already be billed, because some billed rows got a new mark '
+                        '(they are noted as renewed): run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     -- A pass that has begun may still see a deleted row. This waits for that pass, or makes it fail.
@@ -119,8 +122,10 @@ BEGIN
             IF place.id IS NULL AND keys IS NULL THEN
                 EXECUTE format('SELECT true FROM %s t, %s k WHERE t.weir_xact = k.weir_xact LIMIT 1', target, kept) INTO unsure USING e.data;
                 IF unsure THEN
-                    RAISE EXCEPTION 'weir.bill_escaped: % has no key, and a renewed row has changed since, so it can''t be found', target USING ERRCODE = 'no_data_found',
-                        HINT = 'weir.escaped_rows has the new marks in data. In the rows that have them, set weir_xact to ''2'' if they are billed, or else to DEFAULT. Then try again.';
+                    RAISE EXCEPTION 'weir.bill_escaped: % has no key, so weir can''t find a row that got a new mark and has '
+                                    'changed since', target USING ERRCODE = 'no_data_found',
+                        HINT = 'The column data of weir.escaped_rows has the new values of weir_xact. In your rows that have '
+                               'those values, set weir_xact to ''2'' if they are billed, or else to DEFAULT. Then try again.';
                 END IF;
             END IF;
             EXECUTE format('UPDATE %s t SET weir_xact = $3 WHERE t.tableoid = $1 AND t.ctid = $2 RETURNING weir.row_json(t.*)', target)
@@ -153,7 +158,8 @@ BEGIN
                 IF scant AND place.id IS NULL THEN
                     EXECUTE format('SELECT true FROM %s t, %s k WHERE %s', target, kept, coalesce(keys, 'false')) INTO unsure USING e.data;
                     IF unsure OR keys IS NOT NULL AND e.id = ANY (twins) THEN
-                        RAISE EXCEPTION 'a row of %, or an equal note, has the key of the saved row %', target, e.id USING ERRCODE = 'unique_violation';
+                        RAISE EXCEPTION 'a row of %, or a duplicate in weir.escaped_rows, has the key of the saved row %',
+                                        target, e.id USING ERRCODE = 'unique_violation';
                     END IF;
                     PERFORM weir.count_alone(substr(view, 8), NULL, e.data, NULL, NULL,
                         weir.view_over(format('weir.%I', view)::regclass, target, format('TABLE %s UNION ALL SELECT %s FROM %s k', target, listed, kept)));

@@ -20,7 +20,8 @@ BEGIN
          WHERE NOT certain AND what = 'deleted' AND (e.view, e.mark) IN (SELECT 'subscription_' || subscription, xact FROM gone);
         RETURN NULL;
     ELSIF TG_RELID = 'weir.escaped_rows'::regclass THEN
-        RAISE EXCEPTION 'a renewed row would count twice if it were dismissed: run SELECT weir.bill_escaped(%, ''renewed'')', quote_literal(OLD.view)
+        RAISE EXCEPTION 'this note is about a billed row that got a new mark, and without the note that row would count '
+                        'twice: run SELECT weir.bill_escaped(%, ''renewed'')', quote_literal(OLD.view)
             USING ERRCODE = 'object_not_in_prerequisite_state';
     ELSIF TG_RELID = 'weir.cursors'::regclass THEN
         name := 'source_' || coalesce(NEW.source, OLD.source);

@@ -36,7 +36,8 @@ BEGIN
         IF was IS NOT NULL AND cardinality(shown) > 1 THEN
             EXECUTE revert INTO exact USING was, unused;
             IF exact IS NOT TRUE THEN
-                RAISE EXCEPTION 'weir.source_% makes several rows of a changed one, and weir can''t tell which are billed', count_alone.source
+                RAISE EXCEPTION 'weir.source_% turns one changed row into several rows, and weir can''t tell which of them are billed',
+                                count_alone.source
                     USING ERRCODE = 'check_violation';
             END IF;
             EXECUTE query INTO former USING saved, unused;

@@ -16,7 +16,8 @@ BEGIN
         EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE %s)', 'source_' || source, weir.uncounted('xact', counted)) INTO uncounted;
         IF uncounted THEN
             RAISE EXCEPTION 'weir.source_%: some rows aren''t counted yet', source
-                USING ERRCODE = 'object_in_use', HINT = 'Relays with usage.meters count them. weir usage status says whether they do.';
+                USING ERRCODE = 'object_in_use', HINT = 'Wait until a relay that has usage.meters has counted them, and try '
+                    'again. weir usage status shows the progress.';
         END IF;
     END IF;
     DELETE FROM weir.cursors c WHERE c.source = detach_usage.source;

@@ -19,8 +19,10 @@ DECLARE
     movers xid8[];
     again  text;
     shown  text := array_to_string(ARRAY(SELECT quote_ident(c) FROM unnest(known.columns) c WHERE c <> known.mark), ', ');
-    copies CONSTANT text := 'the new table has rows with new marks that may be copies of counted ones, so all rows wait: set weir_xact to ''2'', unless it is ''1'', in %s, '
-                            'and repeat weir usage attach; then set it to DEFAULT in any of them that aren''t billed';
+    copies CONSTANT text := 'the new table has rows with a new weir_xact that may be copies of counted rows, so all rows '
+                            'wait: to mark them as billed, set weir_xact to ''2'' (unless it is ''1'') in %s. Then repeat '
+                            'weir usage attach. After that, set weir_xact to DEFAULT in any of those rows that aren''t '
+                            'billed yet';
 BEGIN
     SELECT array_agg(id), array_agg(id) FILTER (WHERE id <> ALL (known.tables)), min(secured) INTO behind, joined, other FROM weir.tables_behind(view, known.mark);
     IF behind IS NULL THEN
@@ -48,7 +50,8 @@ BEGIN
                                (SELECT string_agg(format('SELECT %I FROM ONLY %s WHERE %s', known.mark, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(behind) t))
                    INTO hidden;
                 IF hidden THEN
-                    problem := format('%s has left the view with rows that aren''t counted, so all rows wait: copy its rows WHERE %s to the table that takes its place, with their %I',
+                    problem := format('the view no longer reads %s, which has rows that aren''t counted, so all rows wait: '
+                                      'copy its rows WHERE %s to the table that takes its place, including their column %I',
                                       other, weir.uncounted(known.mark, counted), known.mark);
                     RETURN;
                 ELSIF joined <> '{}' AND starts_with(view, 'source_') THEN
@@ -56,14 +59,16 @@ BEGIN
                                    (SELECT string_agg(format('SELECT ROW(%s)::text FROM ONLY %s WHERE %s', shown, t, weir.uncounted(known.mark, counted)), ' UNION ALL ') FROM unnest(joined) t))
                        INTO hidden USING counted;
                     IF hidden THEN
-                        problem := format(copies, format('those that have the same (%s) as a row of %s', shown, other));
+                        problem := format(copies, format('the rows that have the same (%s) as a row of %s', shown, other));
                         RETURN;
                     END IF;
                 END IF;
             ELSIF pg_partition_root(other) = ANY (known.tables) THEN
                 EXECUTE format('SELECT EXISTS (SELECT FROM ONLY %s WHERE %2$I > ''1'' AND pg_visible_in_snapshot(%2$I, $1))', other, known.mark) INTO hidden USING counted;
                 IF hidden THEN
-                    problem := format('the new partition %s came with rows that the cursor has passed, so all rows wait: if they aren''t billed, set their %I to DEFAULT; if they are, run SELECT weir.guard(%L)',
+                    problem := format('the new partition %s came with older rows that weir would never read, so all rows '
+                                      'wait: if those older rows aren''t billed yet, set their %I to DEFAULT; if they are, '
+                                      'run SELECT weir.guard(%L)',
                                       other, known.mark, view);
                     guard_helps := true;
                     RETURN;
@@ -82,7 +87,7 @@ BEGIN
         BEGIN
             EXECUTE format('SELECT EXISTS (SELECT FROM weir.%I WHERE %s AND at < $1)', view, weir.uncounted('xact', counted)) INTO hidden USING moved;
             IF hidden THEN
-                problem := format(copies, format('those whose time is before %s', moved));
+                problem := format(copies, format('the rows whose time is before %s', moved));
                 RETURN;
             END IF;
         EXCEPTION WHEN insufficient_privilege THEN
@@ -97,7 +102,8 @@ BEGIN
             CONTINUE WHEN again IS NULL;
             EXECUTE format('SELECT EXISTS (SELECT FROM %s WHERE weir_xact = ANY ($1) AND %s)', other, again) INTO hidden USING movers;
             IF hidden THEN
-                problem := format('counted rows were deleted and inserted again with new marks, so all rows wait: unless they are new usage (then write DEFAULT for ''2''), '
+                problem := format('counted rows were deleted and inserted again with new marks, so all rows wait: mark the '
+                                  'new rows as already billed. (If they are new usage, write DEFAULT in place of ''2''.) To do so, '
                                   'run UPDATE %s SET weir_xact = ''2'' WHERE weir_xact BETWEEN %L AND %L AND %s', other,
                                   (SELECT min(m) FROM unnest(movers) m), (SELECT max(m) FROM unnest(movers) m), again);
                 RETURN;

@@ -18,10 +18,12 @@ BEGIN
                       AND (e.certain OR (e.what = 'deleted') <> pg_visible_in_snapshot(e.mark, weir.counted(view)))
                       FOR UPDATE);
     IF NOT FOUND OR cardinality(kinds) IS DISTINCT FROM cardinality(ids) THEN
-        RAISE EXCEPTION 'not all of these are changed, copied or deleted rows that an attached table still has to bill: look again'
+        RAISE EXCEPTION 'some of the selected rows no longer wait for a decision, or aren''t changed, copied or deleted rows '
+                        'of an attached table: preview again'
             USING ERRCODE = 'no_data_found';
     ELSIF EXISTS (SELECT FROM weir.escaped_rows e WHERE e.view = view AND e.what = 'renewed') THEN
-        RAISE EXCEPTION 'one of these may be a renewed row: run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
+        RAISE EXCEPTION 'one of these rows may already be billed, because some billed rows got a new mark (they are noted as '
+                        'renewed): run SELECT weir.bill_escaped(%, ''renewed'') first', quote_literal(view)
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     IF bill THEN

@@ -13,8 +13,9 @@ DECLARE
     known   weir.views := (SELECT v FROM weir.views v WHERE v.view = view_state.view);
     counted pg_snapshot := weir.counted(view);
     fix     text := format('run SELECT weir.guard(%L)', view);
-    replica text := (SELECT format('logical replication writes %s, so no trigger sees its changes, and rows may bring the publisher''s marks: '
-                                   'count them at the publisher, or see docs/relay/tables.md', srrelid::regclass)
+    replica text := (SELECT format('logical replication writes %s, so no trigger sees its changes, and its rows may carry '
+                                   'the publisher''s transaction ids: let weir read the table on the publisher, or see '
+                                   'docs/relay/tables.md', srrelid::regclass)
                        FROM pg_subscription_rel WHERE srrelid = ANY (known.tables) OR srrelid IN (SELECT pg_partition_root(unnest(known.tables))) LIMIT 1);
     bare    record; -- a table without triggers
     stuck   text;
@@ -38,8 +39,10 @@ BEGIN
     END;
     problem := coalesce(
         (weir.hindrance(view, counted)).problem,
-        (SELECT format('its view has left out rows that had no partner in an inner join, or were hidden until a later time (%s in all, such as %s): add the '
-                       'partners or wait; or write LEFT JOIN, and leave out with WHERE what you mean to skip. Then run SELECT weir.bill_escaped(%L, ''dropped'')',
+        (SELECT format('its view has left out rows that had no partner in an inner join, or were hidden until a later time '
+                       '(%s in all, such as %s): add the missing rows to the joined table, or wait until the rows are due. '
+                       'If you mean to skip such rows, use a LEFT JOIN, and exclude them with WHERE. Then run SELECT '
+                       'weir.bill_escaped(%L, ''dropped'')',
                        count(*) OVER (), coalesce((SELECT string_agg(k.name || ' ' || (data ->> k.name), ', ') FROM weir.primary_key_columns(relation) k), 'note ' || id), e.view)
            FROM weir.escaped_rows e WHERE e.view = view_state.view AND what = 'dropped' ORDER BY id LIMIT 1),
         (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
@@ -52,14 +55,18 @@ BEGIN
                                               ELSE pg_visible_in_snapshot(mark, counted) END)
                   GROUP BY what) e),
         stuck || CASE WHEN known.final IS NOT NULL THEN ' has rows that became final without weir''s trigger, and aren''t billed: ' || fix
-                      ELSE format(' has rows whose %I is 1, but no condition makes them final: set it to DEFAULT to bill them, or else to ''0''', known.mark) END,
+                      ELSE format(' has rows whose %I is 1, which means not final yet, but it has no condition for final '
+                                  'rows: set that column to DEFAULT to bill those rows, or to ''0'' to skip them',
+                                  known.mark) END,
         CASE WHEN NOT known.guarded THEN ''
              ELSE replica END);
     unguarded := CASE
-        WHEN known.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows can escape unnoticed: %s', bare.name, fix)
+        WHEN known.guarded AND bare.top THEN format('%s lacks weir''s triggers, so rows that are copied, changed or deleted '
+            'can go unbilled without a warning: %s', bare.name, fix)
         WHEN known.guarded AND bare.written THEN format('the partition %s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s', bare.name, fix)
         WHEN known.guarded IS NULL AND (SELECT sum(pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t)) FROM unnest(known.tables) t) NOT IN (0, known.writes)
-        THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or weir.unguard to accept that', bare.name, fix)
+        THEN format('%s lacks weir''s triggers and has had rows updated or deleted, so usage may be unbilled: %s, or call '
+                    'weir.unguard to accept that risk', bare.name, fix)
         END;
     unwatched := CASE
         WHEN bare.top AND bare.secured IS NOT NULL THEN format('rows of %s that row security hides from the view go unbilled and unnoticed: give the view''s owner BYPASSRLS, and %s', bare.secured, fix)

@@ -33,6 +33,6 @@ BEGIN
     RETURN format('%s of %s checked rows WOULD NOT BE SENT as %s (%s). Correct its payload, or those rows, before you confirm.',
                   sample.faulty, sample.checked, setting, sample.problem);
 EXCEPTION WHEN data_exception OR cardinality_violation OR plpgsql_error THEN
-    RETURN format('%s fails for some rows, which weir will hold: %s.', setting, SQLERRM);
+    RETURN format('%s fails for some rows, which will stay pending and unsent: %s.', setting, SQLERRM);
 END
 $function$;

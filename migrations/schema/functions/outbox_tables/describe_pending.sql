@@ -37,12 +37,14 @@ BEGIN
             RETURN NEXT format('subscriptions.%s reads this table too, and never gets a row that this entry has moved.', part.key);
             CONTINUE;
         END IF;
-        RETURN NEXT format('subscriptions.%s takes %s of them too, and weir holds a row that only one of the two would get. To send a '
-                           'row to several lanes, keep one entry, as in items: {events: {}, hooks: {}}.', part.key, rows);
+        RETURN NEXT format('subscriptions.%s takes %s of them too. If moving a row for one entry would hide it from the '
+                           'other, weir leaves that row pending and unsent. To send a row to several lanes, keep one entry, '
+                           'as in items: {events: {}, hooks: {}}.', part.key, rows);
     END LOOP;
 EXCEPTION
     WHEN data_exception OR cardinality_violation OR plpgsql_error THEN
-        RETURN NEXT format('A condition fails for some rows, so weir can''t count further, and will hold them: %s.', SQLERRM);
+        RETURN NEXT format('A condition fails for some rows, so weir can''t finish this count, and those rows will stay '
+                           'pending and unsent: %s.', SQLERRM);
     WHEN syntax_error_or_access_rule_violation THEN
         NULL; -- another entry's fault, which its own check reports
 END

@@ -11,11 +11,13 @@ DECLARE
     more text;
 BEGIN
     IF marking AND state IN ('42P01', '42883', '42704') THEN
-        RETURN error || ': give the table''s trigger functions their own path, with ALTER FUNCTION … SET search_path = public, pg_temp';
+        RETURN error || ': give the table''s trigger functions their own search_path, with '
+                        'ALTER FUNCTION … SET search_path = public, pg_temp';
     ELSIF state IN ('WE001', 'WR003') AND entry.settings @? '$.items[*] ? (!exists(@.subject_ref))' THEN
         IF overlapping IS NOT NULL THEN
-            RETURN format('%s, and subscriptions.%s sends this table to the same lane. To send a row twice, give one item another '
-                          'name, and set its lane. Otherwise let their settings pending exclude each other, and %s this row',
+            RETURN format('%s, and subscriptions.%s sends this table to the same lane. To send a row twice, give one item '
+                          'another name, and set its lane. Otherwise change pending so that no row matches both entries, and '
+                          '%s this row',
                           error, overlapping, cure);
         END IF;
         IF weir.keys_may_recur(entry) AND weir.creation_column(entry) IS NULL THEN
@@ -25,8 +27,8 @@ BEGIN
                            'the setting key, or by an equal payload and a created_at with fractions of a second',
                            entry.name, coalesce((entry.settings ->> 'key_version')::bigint, 1) + 1);
         END IF;
-        RETURN format('%s, so a row with this key was sent before. If this is that row, %s it. If it is a new event, it needs a new '
-                      'key: see docs/relay/own-outbox.md#each-row-needs-a-new-key%s', error, cure, more);
+        RETURN format('%s, so a row with this key was sent before. If this is the row that was sent, %s it. If it is a new '
+                      'event, it needs a new key: see docs/relay/own-outbox.md#each-row-needs-a-new-key%s', error, cure, more);
     END IF;
     RETURN error;
 END

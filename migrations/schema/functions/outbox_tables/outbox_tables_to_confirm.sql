@@ -26,8 +26,9 @@ BEGIN
                              FROM jsonb_to_recordset(stored.settings -> 'items') was (name text, subject_ref text)
                              JOIN jsonb_to_recordset(given -> 'items') item (name text, subject_ref text) USING (name)
                             WHERE item.subject_ref <> coalesce(was.subject_ref, ''))) THEN
-            change := format('With the new key or subject_ref of subscriptions.%s, a row that equals an earlier one is %s AND NEVER SENT. '
-                             'That includes held rows (now %s) and those behind them. If a sequence was restarted, raise key_version instead.',
+            change := format('With the new key or subject_ref of subscriptions.%s, a row that equals an earlier one is %s '
+                             'AND NEVER SENT. That includes rows that can''t become items (now %s), and the rows that wait '
+                             'behind them. If a sequence was restarted, raise key_version instead.',
                              subscription, CASE WHEN given ? 'set' THEN 'MARKED' ELSE 'DELETED' END,
                              (SELECT count(*) FROM weir.held_rows h WHERE h.subscription = stored.name AND NOT h.locked));
             RETURN NEXT;
@@ -61,12 +62,14 @@ BEGIN
         RETURN QUERY SELECT subscription, weir.describe_pending(entry, settings);
         RETURN QUERY SELECT subscription, unnest(faults);
         CONTINUE WHEN same_rows;
-        change := 'Has your old relay stopped? A row that both send arrives twice, and its destination counts it as two.';
+        change := 'Has your old relay stopped? If both it and weir send a row, the row arrives twice, and its destination '
+                  'counts it twice.';
         RETURN NEXT;
     END LOOP;
     RETURN QUERY
     SELECT t.name::text COLLATE "default",
-           format('Stop moving the rows of %s for subscriptions.%s. Pending rows stay there, and items that weir has are still sent.',
+           format('Stop moving the rows of %s for subscriptions.%s. Pending rows stay in that table. Rows that weir has '
+                  'already moved are still sent.',
                   t.relation, t.name) COLLATE "default"
       FROM weir.outbox_tables t
      WHERE NOT settings ? t.name

@@ -23,13 +23,15 @@ BEGIN
     ELSIF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND tgfoid = to_regproc('pg_catalog.citus_truncate_trigger')) THEN
         RAISE EXCEPTION 'Citus manages %, so its rows are on other servers: see docs/operate/several-servers.md#citus', id;
     ELSIF EXISTS (SELECT FROM weir.subscriptions s WHERE s.name = name) THEN
-        RAISE EXCEPTION 'a subscription with a mark has this name: end it first, as docs/relay/tables.md shows';
+        RAISE EXCEPTION 'a subscription that was made with weir.subscribe() has this name: end that subscription first, as '
+                        'docs/relay/tables.md shows';
     ELSIF row_security_active(id) THEN
         RAISE EXCEPTION 'row security may hide rows of % from %: give that role BYPASSRLS, or make it the table''s owner '
                         'and don''t force row security', id, current_user;
     ELSIF NOT (has_table_privilege(id, 'SELECT') AND has_table_privilege(id, 'UPDATE')
                AND (NOT deletes OR has_table_privilege(id, 'DELETE'))) THEN
-        RAISE EXCEPTION 'the owner of weir''s schema moves the rows: run GRANT SELECT, UPDATE, DELETE ON % TO %', id, quote_ident(current_user);
+        RAISE EXCEPTION 'the owner of weir''s schema moves the rows, and lacks privileges on the table: run GRANT SELECT, '
+                        'UPDATE, DELETE ON % TO %', id, quote_ident(current_user);
     END IF;
 
     setting := '.after_move';
@@ -37,7 +39,8 @@ BEGIN
         RAISE EXCEPTION 'deleting a row of % also deletes rows that refer to it, which may be pending: mark the rows instead', id;
     ELSIF deletes AND EXISTS (SELECT FROM pg_trigger t JOIN pg_proc p ON p.oid = t.tgfoid
                                WHERE t.tgrelid = id AND p.pronamespace = 'weir'::regnamespace) THEN
-        RAISE EXCEPTION 'weir also reads % in another way, in which a deleted row is refunded or missed: mark the rows instead', id;
+        RAISE EXCEPTION 'weir also follows % or reads it through a view, where deleting a row could refund it or lose it: '
+                        'mark the rows instead, with after_move: set …', id;
     END IF;
 
     setting := '.time_zone';
@@ -104,6 +107,7 @@ BEGIN
     RETURN entry;
 EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR invalid_schema_name OR feature_not_supported OR raise_exception THEN
     RAISE EXCEPTION 'subscriptions.%: %', name || setting, SQLERRM || CASE WHEN SQLSTATE IN ('42P01', '42703', '42883', '42704') THEN
-        ': the setting is SQL, in which texts need single quotes, and other tables, functions and types their schema' ELSE '' END;
+        ': the setting is SQL, in which texts need single quotes. Write other tables, functions and types with their '
+        'schema' ELSE '' END;
 END
 $function$;

@@ -16,15 +16,16 @@ WITH gone AS (
      WHERE s.meter = m.meter AND starts_with(s.key, m.source || ':') AND piece.at < now() AND piece.until > now()
        AND NOT EXISTS (SELECT FROM unnest(present) k WHERE k = s.key)
 )
-(SELECT format('The running row %s of tenant %s has vanished from %s unseen, so its size of %s is billed to %s until '
-               'now. weir last saw it at %s. To refund the time after its real end, put that end into: '
-               'INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions, key) VALUES (%L, %L, 0, %L, %L, %L);',
+(SELECT format('The row %s of tenant %s was removed from %s without weir''s triggers seeing it, so its size of %s is billed '
+               'on the meter %s until now. weir last saw the row at %s. To refund the time after its real end, replace the '
+               'time in this statement with that end, and run it: INSERT INTO weir.usage (tenant_key, meter, value, at, '
+               'dimensions, key) VALUES (%L, %L, 0, %L, %L, %L);',
                key, tenant_key, m.mapping ->> 'table', trim_scale(value), m.meter, last_seen,
                tenant_key, m.meter, last_seen, dimensions, piece_key)
    FROM gone WHERE place <= 20 ORDER BY place)
  UNION ALL
-SELECT format('%s more running rows of %s have vanished, and are billed until now. This lists the ends of all: '
-              'SELECT * FROM weir.usage WHERE xact = %L AND meter = %L AND value = 0;',
+SELECT format('%s more rows were removed from %s in the same way, and are billed until now. This query lists all the removed '
+              'rows: SELECT * FROM weir.usage WHERE xact = %L AND meter = %L AND value = 0;',
               count(*), m.mapping ->> 'table', pg_current_xact_id(), m.meter)
   FROM gone WHERE place > 20 HAVING count(*) > 0
 $function$;

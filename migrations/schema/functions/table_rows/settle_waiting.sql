@@ -8,7 +8,8 @@ CREATE OR REPLACE FUNCTION weir.settle_waiting(name text, why text, up_to timest
 AS $function$
 BEGIN
     IF why = 'stopped' AND bill THEN
-        RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are meant';
+        RAISE EXCEPTION 'rows without a quantity can''t be billed: correct the meter''s value, or add --dismiss if they are '
+                        'meant to have none';
     ELSIF why = 'stopped' THEN
         RETURN QUERY SELECT * FROM weir.accept_empty_rows(name, up_to);
         RETURN;

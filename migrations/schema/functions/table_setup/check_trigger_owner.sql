@@ -27,8 +27,8 @@ BEGIN
             DROP FUNCTION weir.try_mapping;
         EXCEPTION
             WHEN insufficient_privilege THEN
-                RAISE EXCEPTION 'the triggers run as %, the owner of the schema weir, who gets: %. Nothing was changed. '
-                                'GRANT that privilege to %, and try again', owner, SQLERRM, owner;
+                RAISE EXCEPTION 'the triggers run as %, the owner of the schema weir, who gets this error: %. Nothing was '
+                                'changed. GRANT that privilege to %, and try again', owner, SQLERRM, owner;
             WHEN OTHERS OR assert_failure THEN -- the trigger sets such a row aside
         END;
     END LOOP;

@@ -19,7 +19,8 @@ BEGIN
             AND (certain OR (what = 'deleted') <> pg_visible_in_snapshot(mark, c.snapshot))
           GROUP BY what;
         problem := coalesce(nullif((SELECT s.problem FROM weir.view_state(c.view) s), ''),
-                            CASE WHEN c.copied THEN 'its marks come from another server: run weir doctor' END);
+                            CASE WHEN c.copied THEN 'the transaction ids in its column weir_xact come from another server: '
+                                'run weir doctor' END);
         IF problem IS NOT NULL THEN
             RAISE EXCEPTION 'weir.% can''t be converted yet: %', c.view, problem;
         END IF;

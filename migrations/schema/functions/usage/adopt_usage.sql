@@ -20,7 +20,8 @@ BEGIN
     LOCK TABLE weir.usage IN ACCESS EXCLUSIVE MODE;
     SELECT * INTO STRICT known FROM weir.cursors WHERE source = 'usage' FOR UPDATE;
     IF NOT known.copied AND pg_snapshot_xmax(known.snapshot) <= pg_snapshot_xmax(pg_current_snapshot()) THEN
-        RAISE EXCEPTION 'weir.adopt_usage: the usage was counted here: there is nothing to adopt' USING ERRCODE = 'object_not_in_prerequisite_state';
+        RAISE EXCEPTION 'weir.adopt_usage: this database isn''t a copy, since its usage was counted on this server: there is '
+                        'nothing to adopt' USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     CREATE UNLOGGED TABLE weir.usage_adopted AS -- a publication FOR ALL TABLES would send a logged table's rows
     SELECT *, inserted_at < copied_at AS copied FROM weir.usage

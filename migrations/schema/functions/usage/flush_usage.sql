@@ -25,13 +25,15 @@ BEGIN
         COMMIT;
     END LOOP;
     IF held OPERATOR(pg_catalog.>) 0 THEN
-        RAISE EXCEPTION 'weir.flush_usage: % of the tenant''s windows or changed rows are held', held
-            USING ERRCODE = 'WE003', HINT = 'weir usage status says why for windows, and weir queue for the rows of followed tables.';
+        RAISE EXCEPTION 'weir.flush_usage: % of the tenant''s windows or changed rows are held, so that usage can''t be sent yet',
+                        held
+            USING ERRCODE = 'WE003', HINT = 'For the reasons, run weir usage status (windows) or weir queue (rows of '
+                                            'followed tables).';
     ELSIF NOT pg_catalog.has_function_privilege('weir.knows_tenant(pg_catalog.text)', 'EXECUTE') THEN
         RAISE NOTICE 'weir.flush_usage: this role may not check that tenant % exists', pg_catalog.to_json(tenant)
             USING HINT = 'Run weir migrate roles.';
     ELSIF NOT weir.knows_tenant(tenant) THEN
-        RAISE WARNING 'weir.flush_usage: nothing was flushed: tenant % has no usage, no customer and no edge',
+        RAISE WARNING 'weir.flush_usage: nothing was flushed: tenant % has no usage, no customer and no billing period',
                       pg_catalog.to_json(tenant)
             USING HINT = 'Check its tenant_key, also for upper and lower case, with weir usage series.';
     END IF;

@@ -112,7 +112,8 @@ BEGIN
     END IF;
     SELECT since INTO STRICT latest FROM weir.usage_memory;
     IF latest <> complete AND latest > ANY (times) THEN -- one of the ids may have been free only because it was removed
-        RAISE EXCEPTION 'weir.usage_events: old events were forgotten meanwhile'
+        RAISE EXCEPTION 'weir.usage_events: the ids of old events were removed during this transaction, so weir can''t check '
+                        'for repeats'
             USING ERRCODE = 'serialization_failure', HINT = 'Repeat the transaction.';
     END IF;
 END

@@ -29,7 +29,8 @@ BEGIN
         UPDATE weir.standby_wait SET since = NULL WHERE since IS NOT NULL;
         RETURN true;
     ELSIF waiting.since < clock_timestamp() - interval '12 hours' AND NOT passed THEN
-        RAISE WARNING 'weir has waited 12 hours for readers on a standby, and locks partitions of weir.usage all the same';
+        RAISE WARNING 'weir has waited 12 hours for readers on a standby, and now locks partitions of weir.usage anyway, '
+                      'which may cancel their queries';
         UPDATE weir.standby_wait SET mark = NULL, until = clock_timestamp() + interval '15 minutes', since = NULL;
         RETURN true;
     ELSIF passed OR waiting.mark > next THEN -- the second: the mark is another server's
