@@ -50,7 +50,7 @@ func TestStrangersSeeNothing(t *testing.T) {
 	} {
 		s.as(header...).get("/keys").is(403)
 	}
-	s.as().post("/signin", "token", "guessed").is(403).has("This token is nobody's")
+	s.as().post("/signin", "token", "guessed").is(403).has("No user has this token")
 	if s.console.lastSeen.Load() != nil {
 		t.Error("a stranger has made the console ask the database")
 	}
@@ -67,7 +67,7 @@ func TestOtherSitesCanDoNothing(t *testing.T) {
 	me := s.as("Cookie", cookie)
 	page := me.get("/keys")
 	token := page.formToken()
-	me.post("/signout").is(403).has("the form isn't one of this session")
+	me.post("/signout").is(403).has("doesn't belong to your current session")
 	s.as("Cookie", s.session(operatorToken)).post("/signout", "form", token).is(403)
 	s.as("Authorization", basicAuth("oncall", operatorToken)).post("/signout").is(403)
 	s.as().post("/signout", "form", token).is(403).has("Your session has ended. Nothing was done.")
@@ -165,7 +165,7 @@ func TestLinkInAnAlertNeedsNoSignIn(t *testing.T) {
 	tab := s.tab()
 	tab.Open("data:text/html,<a href=" + s.url("/keys") + ">alert</a>")
 	tab.Click("alert")
-	tab.Wait("Keys make the console faster")
+	tab.Wait("Keyboard shortcuts make the console faster")
 	tab.Click("Sign out")
 	s.check(tab, "/keys")
 	tab.Wait("Sign in to see this page")

@@ -38,7 +38,8 @@ func (c *Console) admit(r *http.Request) error {
 	name := strings.ToLower((&url.URL{Host: r.Host}).Hostname())
 	listed := slices.ContainsFunc(c.Settings.Hosts, func(host string) bool { return strings.EqualFold(host, name) })
 	if _, err := netip.ParseAddr(name); err != nil && name != "localhost" && !listed {
-		return web.Forbidden("The console isn't known by this name.", "If you reach it as %s, list that name in http.console.hosts.", name)
+		return web.Forbidden("The console doesn't accept this host name.",
+			"If the console should answer at %s, list that name in http.console.hosts.", name)
 	}
 	if new(http.CrossOriginProtection).Check(r) != nil {
 		return web.Forbidden("Not done: the request didn't come from this console.", "Its origin was %q. Open the console itself, and try again there.", r.Header.Get("Origin"))
@@ -63,7 +64,8 @@ func (c *Console) signedIn(next http.Handler) http.Handler {
 				return web.BadRequest("The form can't be read: %v.", err)
 			}
 			if !u.Bearer && !sameSecret(r.PostForm.Get("form"), u.FormToken) {
-				return web.Forbidden("Not done: the form isn't one of this session.", "Go back, load the page again, and try once more.")
+				return web.Forbidden("Not done: the form doesn't belong to your current session.",
+					"Go back, load the page again, and try once more.")
 			}
 		}
 		next.ServeHTTP(w, r)

@@ -129,7 +129,7 @@ func TestLiveUpdatesKeepWhatAPersonDoes(t *testing.T) {
 	tab.Open(s.url("/queue"))
 	tab.Press("jx")
 	s.stage(3, "a", "meter_inactive")
-	tab.Wait("3 new items", "Queue 2 need a person", "1 ticked")
+	tab.Wait("3 new items", "Queue 2 need attention", "1 ticked")
 	tab.Until(focusedJS(`[href$="/items/1"]`) + ` && document.querySelectorAll("[data-row]").length === 1`)
 
 	tab.Press("\r")
@@ -140,7 +140,7 @@ func TestLiveUpdatesKeepWhatAPersonDoes(t *testing.T) {
 	s.awaitStreams(0)
 	s.byShell(admin.RecoverAs("accepted"), "1")
 	tab.Hide(false)
-	tab.Wait("Item 1 was accepted", "ticket 4412", "Queue 1 need a person")
+	tab.Wait("Item 1 was accepted", "ticket 4412", "Queue 1 need attention")
 	tab.Until(`document.activeElement.matches(".tl details[open] > summary")`)
 }
 
@@ -201,7 +201,7 @@ func TestPagesSayWhenTheDatabaseIsGone(t *testing.T) {
 	late.Wait("weir's database can't be reached. Nothing is lost by that.")
 	open.Wait("The database has not answered for", "Last answer:")
 	open.Until(`!document.querySelector("[name=of]:enabled")`)
-	if text := open.Text() + late.Text(); strings.Contains(text, "1 need a person") {
+	if text := open.Text() + late.Text(); strings.Contains(text, "1 need attention") {
 		t.Errorf("a badge shows what isn't known: %s", text)
 	}
 	for _, violation := range open.Violations() {

@@ -51,7 +51,7 @@ func (c *Console) byToken(token string) (config.User, bool) {
 
 func (c *Console) usersChanged(found config.Secret, err error) {
 	if err != nil {
-		c.Log.Warn("the console's users have changed, but can't be used; the old ones stay in use", "error", err)
+		c.Log.Warn("the console's users have changed, but the new list can't be used; the old list stays in use", "error", err)
 		return
 	}
 	c.Log.Info("the console's users have changed, and are in use", "users", len(found.Users()))

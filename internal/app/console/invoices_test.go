@@ -72,8 +72,8 @@ func TestCorrectionThatIsLeftToThePolicyNeedsNobody(t *testing.T) {
 	p.get("/customer").find("(" + linkToQueue + ")")
 
 	p.db.Exec(t, `UPDATE weir.invoice_lines SET policy_until = now() + interval '1 hour'`)
-	p.get("/customer?q=in_1").has("a correction of -30,000", "about to be settled", "left to the policy").lacks("a decision")
-	p.get("/invoices").has("The policy is about to settle", "0 different, 1 left to the policy", "-30,000 accepted").lacks("a decision")
+	p.get("/customer?q=in_1").has("a correction of -30,000", "about to be carried over", "relays will settle it").lacks("a decision")
+	p.get("/invoices").has("Relays are about to settle", "0 different, 1 that relays will settle", "-30,000 accepted").lacks("a decision")
 	if page := p.get("/customer"); strings.Contains(page.HTML, linkToQueue) {
 		t.Error("the list of tenants leads to a queue that doesn't have the line")
 	}

@@ -27,9 +27,9 @@ func TestBadgeOverviewAndQueueShowOneNumber(t *testing.T) {
 	p.audit()
 	p.commit(5, "ledger", "acme", "review")
 	p.commit(7, "apac", "acme", "")
-	p.shows("/operations", "Queue 2 need a person")
-	p.shows("/", "Two things need you", "Queue 2 need a person")
-	p.shows("/queue", "Two things need you", "Queue 2 need a person", "lane apac", "5 items are quarantined")
+	p.shows("/operations", "Queue 2 need attention")
+	p.shows("/", "Two things need you", "Queue 2 need attention")
+	p.shows("/queue", "Two things need you", "Queue 2 need attention", "lane apac", "5 items are quarantined")
 }
 
 func TestBadgeIsAbsentWhileNobodyIsNeededYet(t *testing.T) {
@@ -41,9 +41,9 @@ func TestBadgeIsAbsentWhileNobodyIsNeededYet(t *testing.T) {
 	p.post("/decisions", "of", pause, "token", token, "reason", "maintenance").has("Done.")
 	p.down.Store(true) // the relay may not have heard of the pause
 	p.commit(1, "eu", "acme", "")
-	p.shows("/", "Nothing needs you yet", "Queue need a person")
+	p.shows("/", "Nothing needs you yet", "Queue need attention")
 	p.commit(1, "ledger", "acme", "review")
-	p.shows("/", "Two things need you", "Queue 2 need a person")
+	p.shows("/", "Two things need you", "Queue 2 need attention")
 }
 
 func TestUnreadPartIsNotTakenForNothing(t *testing.T) {
@@ -68,5 +68,5 @@ func TestSlotOfAnotherDatabaseIsNotShownAsOurs(t *testing.T) {
 func TestBadgeSaysThatItsNumberIsUnknown(t *testing.T) {
 	p := newPlant(t)
 	p.db.Exec(t, `ALTER TABLE weir.reports RENAME TO gone`)
-	p.get("/queue").has("Queue ? need a person")
+	p.get("/queue").has("Queue ? need attention")
 }

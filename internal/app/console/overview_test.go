@@ -173,7 +173,7 @@ VALUES ('stripe', 'test', 'tokens', 'nocus', '2023-11-14 22:00Z', 'sum', 500, 0,
 	p.db.Exec(t, `UPDATE weir.drifts SET side = 'weir', found = 20`)
 	p.get("/items/1").has("but has 20 tokens")
 	p.db.Exec(t, `UPDATE weir.drifts SET side = 'unclear', found = 500`)
-	p.get("/reconcile").has("don't decide 1 hour")
+	p.get("/reconcile").has("can't tell whether Stripe has the right usage for 1 hour")
 }
 
 func TestWrongCountsAreNoLoss(t *testing.T) {

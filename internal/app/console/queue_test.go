@@ -20,7 +20,7 @@ func TestQueueAddsUp(t *testing.T) {
 	s.stage(4, "b", "timestamp_invalid")
 	s.byShell(admin.Abandon, "126")
 	s.counts(124, `weir.deliveries WHERE attention`)
-	s.get("/queue").has("124 items aren't billed until somebody acts.", "Two things need you", "Queue 2 need a person", "Preview: requeue 120", "Preview: abandon 3", "Preview: recover 1",
+	s.get("/queue").has("124 items aren't billed until somebody acts.", "Two things need you", "Queue 2 need attention", "Preview: requeue 120", "Preview: abandon 3", "Preview: recover 1",
 		admin.ReasonFor(machine.Quarantined, "meter_inactive").Mend)
 	s.get("/queue?reason=timestamp_invalid").lists(125, 124, 123).has("Preview: abandon all").lacks("requeue all", "recover all")
 	s.get("/queue?tenant=t_c&age=2h").has("None of the 124 items matches these filters. tenant t_c, age at least 2h Show all 124")

@@ -47,7 +47,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, f *frame) {
 
 // renderError sends a page that reports an error as JSON, for programs.
 func (c *Console) renderError(w http.ResponseWriter, f *frame) {
-	text := "Sign in: send a user's token as Authorization: Bearer."
+	text := "Sign in: send a user's token in the header Authorization: Bearer TOKEN."
 	switch data := f.Data.(type) {
 	case *web.Problem:
 		text = data.Text

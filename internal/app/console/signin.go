@@ -33,7 +33,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, lookup err
 	}
 	if lookup != nil {
 		c.Log.Warn("a session of the console can't be looked up", "error", pgerr.Text(lookup))
-		form.Title = "The database doesn't confirm your session, so nothing was done. Try again, or sign in to see why."
+		form.Title = "Your session couldn't be checked in the database, so nothing was done. Try again, or sign in to see the error."
 	}
 	down := lookup != nil && isUnreachable(lookup) && r.Method == http.MethodGet
 	if down && r.Header.Get("Accept") == eventStream {
@@ -41,10 +41,10 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, lookup err
 		return
 	}
 	if down {
-		form.Title = "weir's database can't be reached. Nothing is lost by that. Wait for it here, or sign in to see why."
+		form.Title = "weir's database can't be reached. Nothing is lost by that. Wait on this page, or sign in to see the error."
 	}
 	if r.Method == http.MethodPost || r.Header.Get("Authorization") != "" {
-		c.logRefusal(r, "It has no session and no known token.")
+		c.logRefusal(r, "The request has no session and no known token.")
 	}
 	f := c.signInView(http.StatusForbidden, form)
 	f.Down = down // the page then loads itself again
@@ -66,7 +66,7 @@ func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) {
 	case c.invitation != nil && c.invitation.redeem(code):
 		c.beginSession(w, r, c.invitation.user, next)
 	default:
-		c.logRefusal(r, "Its code is used or wrong.")
+		c.logRefusal(r, "The code in the sign-in address is wrong, or was used before.")
 		c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "This address works only once, and has been used."}))
 	}
 }
@@ -77,7 +77,7 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request) {
 		c.beginSession(w, r, u, next)
 		return
 	}
-	c.logRefusal(r, "Its token is nobody's.")
+	c.logRefusal(r, "No user has the token that was entered.")
 	c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "You aren't signed in.", Next: next, Wrong: true}))
 }
 

@@ -44,7 +44,7 @@ func TestSignOutWithoutTheTable(t *testing.T) {
 	s := newSite(t)
 	earlier := s.as("Cookie", s.session(operatorToken))
 	s.db.Exec(t, `ALTER TABLE weir.sessions RENAME TO unreachable`)
-	earlier.get("/operations.csv").is(http.StatusForbidden).has("doesn't confirm your session")
+	earlier.get("/operations.csv").is(http.StatusForbidden).has("session couldn't be checked")
 
 	cookie := s.session(operatorToken)
 	me := s.as("Cookie", cookie)

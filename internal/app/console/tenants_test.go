@@ -39,7 +39,7 @@ func TestQuietTenantsAreListed(t *testing.T) {
 
 	s.db.Exec(t, `INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, payload)
 		SELECT n, 'a', 'events', 'test', jsonb_build_object('customer', 'cus_' || n) FROM generate_series(1, 5010) n`)
-	t.Log(s.get("/customer").has("quiet ones may be missing").Header.Get("Server-Timing"))
+	t.Log(s.get("/customer").has("without recent usage may be missing").Header.Get("Server-Timing"))
 }
 
 func TestExportIsNamedAfterItsCustomer(t *testing.T) {

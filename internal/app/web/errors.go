@@ -25,7 +25,7 @@ var ErrBusy = &Problem{http.StatusServiceUnavailable, "The console is busy. Noth
 
 // BadRequest returns a Problem with the status 400.
 func BadRequest(format string, args ...any) error {
-	return &Problem{http.StatusBadRequest, "This can't be done as it was asked for.", fmt.Sprintf(format, args...)}
+	return &Problem{http.StatusBadRequest, "Something in this request is wrong.", fmt.Sprintf(format, args...)}
 }
 
 // WrongValue returns the error for a parameter whose value a person can correct.
@@ -46,7 +46,7 @@ func Forbidden(title, format string, args ...any) error {
 // Remedy returns what to do about an error, or "".
 func Remedy(err error) string {
 	if pgerr.Is(err, "57014") || errors.Is(err, context.DeadlineExceeded) {
-		return "It took too long. Try again, ask for less, or raise http.console.query_timeout."
+		return "The query took too long. Try again, narrow the filter, or raise http.console.query_timeout."
 	}
 	return pgerr.Fix(err)
 }

@@ -50,9 +50,9 @@ func figure(text string) template.HTML {
 
 var backQuoted = regexp.MustCompile("`([^`]+)`")
 
-// prose writes a text with what it has in back quotes as code.
+// prose writes a text with what it has in back quotes as code, and its other times as withTimes does.
 func prose(text string) template.HTML {
-	return template.HTML(backQuoted.ReplaceAllString(template.HTMLEscapeString(text), `<code>$1</code>`))
+	return zoneTimes(backQuoted.ReplaceAllString(template.HTMLEscapeString(text), `<code>$1</code>`))
 }
 
 // Below returns the path of a lane or meter, whose name producers choose.

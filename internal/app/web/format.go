@@ -64,29 +64,17 @@ func current(chosen bool) template.HTMLAttr {
 	return ""
 }
 
-// Span writes a duration in two units at most.
+// Span writes a measured duration as the commands do, and one below a second in milliseconds: 5m10s, 12ms, 1.5ms.
 func Span(d time.Duration) string {
-	two := func(large time.Duration, name string, small time.Duration, smallName string) string {
-		if d%large < small {
-			return fmt.Sprintf("%d %s", d/large, name)
-		}
-		return fmt.Sprintf("%d %s %d %s", d/large, name, d%large/small, smallName)
-	}
 	switch {
 	case d <= 0:
-		return "0 s"
+		return "0s"
 	case d < 10*time.Millisecond:
-		return Number(float64(d.Round(100*time.Microsecond).Microseconds())/1000) + " ms"
+		return Number(float64(d.Round(100*time.Microsecond).Microseconds())/1000) + "ms"
 	case d < time.Second:
-		return fmt.Sprintf("%d ms", d.Milliseconds())
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", d/time.Second)
-	case d < time.Hour:
-		return two(time.Minute, "min", time.Second, "s")
-	case d < 48*time.Hour:
-		return two(time.Hour, "h", time.Minute, "min")
+		return fmt.Sprintf("%dms", d.Milliseconds())
 	}
-	return two(24*time.Hour, "d", time.Hour, "h")
+	return units.Age(d)
 }
 
 // markup is Sprintf for HTML: it escapes the arguments.
@@ -119,11 +107,16 @@ func zonedAs(layout string) func(any) template.HTML {
 	return func(value any) template.HTML { return timeAs(layout)(value) + " " + zoneTag }
 }
 
-var commandTime = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+// commandTime matches a time of the form units.Time in HTML. A match includes a flag or a quote before the time, and
+// code matches as a whole. Those don't parse as times, so what a reader may copy stays as it is.
+var commandTime = regexp.MustCompile(`(?s)<code>.*?</code>|(--[a-z-]+[ =]|&#3[49];)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
 
 // withTimes writes a sentence of the commands' with its times as the pages have them.
-func withTimes(sentence string) template.HTML {
-	return template.HTML(commandTime.ReplaceAllStringFunc(template.HTMLEscapeString(sentence), func(text string) string {
+func withTimes(sentence string) template.HTML { return zoneTimes(template.HTMLEscapeString(sentence)) }
+
+// zoneTimes is withTimes for a sentence that is escaped already.
+func zoneTimes(escaped string) template.HTML {
+	return template.HTML(commandTime.ReplaceAllStringFunc(escaped, func(text string) string {
 		at, err := time.Parse(time.RFC3339, text)
 		if err != nil {
 			return text

@@ -96,7 +96,7 @@ func (c *Site) Start(name string, work func(context.Context, *Job) (any, error))
 func (c *Site) Contain(err *error) {
 	if cause := recover(); cause != nil {
 		crash.Tell(c.Log, cause)
-		*err = errors.New("weir has panicked: its log says where; please report it")
+		*err = errors.New("weir has hit a bug (a panic): please report it, with the stack trace from weir's log")
 	}
 }
 
@@ -139,7 +139,8 @@ func (all *Jobs) AllowPreview(name string, now time.Time) error {
 	recent := slices.DeleteFunc(all.previews[name], func(at time.Time) bool { return now.Sub(at) >= time.Hour })
 	if len(recent) >= MaxPreviews {
 		return &Problem{http.StatusTooManyRequests, "You have asked for " + Plural(MaxPreviews, "preview") + " within an hour.",
-			"The next is possible in " + Span(recent[0].Add(time.Hour).Sub(now)) + ". One preview can take all items that match a filter, and the commands have no limit."}
+			"That is the console's limit. You can ask for the next preview in " + Span(recent[0].Add(time.Hour).Sub(now)) +
+				". One preview can cover all items that match a filter, and the command line has no such limit."}
 	}
 	all.previews[name] = append(recent, now)
 	return nil

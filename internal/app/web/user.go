@@ -32,7 +32,7 @@ func UserOf(r *http.Request) User {
 
 // ErrMayNotAct is returned if somebody with the role read tries to act.
 var ErrMayNotAct = Forbidden("Not done: acting needs the role operate.",
-	"You can preview, and send the preview's address to somebody who may act.")
+	"Your role can only read and preview. Send the preview's address to somebody who has the role operate.")
 
 // Masks reports whether the request's user may not see all of a payload.
 func (c *Site) Masks(r *http.Request) bool {

@@ -107,20 +107,29 @@
     });
   }
 
+  // age writes whole seconds as units.Age does: 45s, 5m10s, 2h, 3d4h.
+  function age(seconds) {
+    const units = [[86400, "d"], [3600, "h"], [60, "m"], [1, "s"]];
+    if (seconds < 60) return seconds + "s";
+    const [[large, name], [small, smallName]] = units.filter(([size]) => size <= seconds);
+    const rest = Math.floor(seconds % large / small);
+    return Math.floor(seconds / large) + name + (rest ? rest + smallName : "");
+  }
+
   // showStale says that the page is no longer current, and turns its acts off. With null, it takes that back.
   function showStale(trouble) {
     document.body.classList.toggle("stale", !!trouble);
     $("#banner").hidden = !trouble;
     $("#live").hidden = !trouble && "still" in $("#live").dataset;
     $("#live").classList.toggle("off", !!trouble);
-    $("#live span").textContent = trouble ? trouble.seconds + " s old" : "live";
+    $("#live span").textContent = trouble ? age(trouble.seconds) + " old" : "live";
     if (!trouble) {
       $$("[data-off]").forEach(button => { button.disabled = false; delete button.dataset.off });
       return;
     }
     const say = (id, text) => { if ($(id).textContent !== text) $(id).textContent = text }; // a change is read aloud
     say("#silent", trouble.who);
-    say("#silence", trouble.seconds + " s");
+    say("#silence", age(trouble.seconds));
     say("#cause", trouble.cause);
     $("h1").dataset.then = `As it was at ${$("#asof time").textContent} ${$("#asof .tz").textContent}: `;
     $$("main button:enabled").filter(button => button.form?.method === "post").forEach(button => {
@@ -141,7 +150,8 @@
       $(".n span", link).textContent = update.badges[link.dataset.key];
     }
     const skew = Math.round(Math.abs(Date.now() - new Date(update.now)) / 1000);
-    $("#skew").textContent = skew > 5 ? `Your clock is ${skew} s off the database's, by which this page goes.` : "";
+    $("#skew").textContent = skew > 5
+      ? `Your clock differs from the database's by ${age(skew)}. This page uses the database's clock.` : "";
   }
 
   function live() {

@@ -7,13 +7,13 @@ import "time"
 func LatencyRange(estimate time.Duration) string {
 	switch {
 	case estimate >= 10*time.Minute:
-		return "over 10 min"
+		return "over 10m"
 	case estimate > time.Minute:
-		return "1–10 min"
+		return "1–10m"
 	case estimate > 10*time.Second:
-		return "10–60 s"
+		return "10–60s"
 	case estimate > 2500*time.Millisecond:
-		return "2.5–10 s"
+		return "2.5–10s"
 	}
 	return ""
 }

@@ -11,7 +11,7 @@ import (
 
 // An item that has waited for 96 seconds must not show as a wait of almost ten minutes.
 func TestLongWaitsShowAsRanges(t *testing.T) {
-	want := []string{"", "2.5–10 s", "10–60 s", "1–10 min", "over 10 min"}
+	want := []string{"", "2.5–10s", "10–60s", "1–10m", "over 10m"}
 	for i, text := range want {
 		var h relay.Histogram
 		h[len(h)-len(want)+i] = 1
@@ -32,7 +32,7 @@ func TestTableShowsLongWaitsAsRanges(t *testing.T) {
 	waits[1] = 2            // up to half a millisecond
 	waits[len(waits)-2] = 1 // up to ten minutes
 	rows := hour.Heat().Rows
-	for i, want := range [][]string{{"0.44", "1–10 min"}, {"—", "—"}} {
+	for i, want := range [][]string{{"0.44", "1–10m"}, {"—", "—"}} {
 		if got := rows[i].Values; !slices.Equal(got, want) {
 			t.Errorf("row %d: got %q, want %q", i, got, want)
 		}

@@ -263,7 +263,7 @@ var heatRows = []time.Duration{time.Millisecond, 2 * time.Millisecond, 5 * time.
 func (t *Timeline) Heat() *Chart {
 	c := t.Chart(t.All, medianCurve, tailCurve)
 	c.Heat = true
-	c.Boxes, c.Scale = nil, []string{"> 10 s", "1–10 s", "0.25–1 s", "50–250 ms", "10–50 ms", "5–10 ms", "2–5 ms", "1–2 ms", "< 1 ms"}
+	c.Boxes, c.Scale = nil, []string{"> 10s", "1–10s", "0.25–1s", "50–250ms", "10–50ms", "5–10ms", "2–5ms", "1–2ms", "< 1ms"}
 	for i, u := range t.All {
 		var below int64
 		for row, bound := range heatRows {
