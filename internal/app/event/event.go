@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
 )
@@ -92,7 +93,7 @@ func (e *Event) Story() []string {
 		said = append(said, "The application has taken back "+e.Amount(e.Corrected)+".")
 	}
 	if !e.RefundedAt.IsZero() {
-		said = append(said, "A refund of "+e.Amount(e.Refunded)+" was recorded at "+moment(e.RefundedAt)+".")
+		said = append(said, "A refund of "+e.Amount(e.Refunded)+" was recorded at "+units.Time(e.RefundedAt)+".")
 	}
 	return append(said, e.Notes...)
 }
@@ -133,5 +134,3 @@ func (e *Event) stand(s Standing, summary string) {
 		e.Summary = summary
 	}
 }
-
-func moment(t time.Time) string { return t.UTC().Format(time.RFC3339) }

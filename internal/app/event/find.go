@@ -126,8 +126,9 @@ func (f *Found) Advice() (text string) {
 func (f *Found) WhyNone() []string {
 	if f.Gone {
 		return append(slices.Clone(f.Incomplete),
-			"weir remembers this event_id, but doesn't have the event's row. It keeps rows for `usage.keep`, which is 7 days by "+
-				"default, and an old event may wait in `weir queue`. To take the usage back, let the application record it as a negative value.")
+			"weir remembers this event_id, but doesn't have the event's row. Either the row was removed after `usage.keep` "+
+				"(7 days by default), or the event was too old when it was recorded, and waits in `weir queue`. "+
+				"To take the usage back, let the application record it as a negative value.")
 	}
 	return append(slices.Clone(f.Incomplete),
 		"Raw usage is found by its whole event_id, for as long as `usage.keep` and `usage.dedupe_window` say: 7 days by default. "+

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/lanes"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/prospect"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
@@ -79,8 +80,8 @@ func (e *Event) standOn(line explain.Line) {
 	}
 	e.stand(Invoiced, fmt.Sprintf("The event is on invoice %s (%s), which is final.", line.Invoice, line.Period))
 	if line.Lacks.IsPositive() {
-		e.Notes = append(e.Notes, fmt.Sprintf("That invoice lacks %s of its period, which may include this event. %s says why.",
-			e.Amount(line.Lacks), more))
+		e.Notes = append(e.Notes, fmt.Sprintf("That invoice lacks %s that were used in its period, and this event may be "+
+			"among them. %s says why.", e.Amount(line.Lacks), more))
 	}
 }
 
@@ -96,9 +97,9 @@ func (e *Event) standBefore(p prospect.Prospect, now time.Time) {
 	case p.Unseen():
 		e.stand(Open, "The event is on no invoice yet, and weir has seen no subscription of "+e.Customer+" so far.")
 	case p.Known:
-		e.stand(Open, fmt.Sprintf("The event goes on the next invoice of %s, which closes at %s.", e.Customer, moment(p.Closes)))
+		e.stand(Open, fmt.Sprintf("The event goes on the next invoice of %s, which closes at %s.", e.Customer, units.Time(p.Closes)))
 	default:
-		e.stand(Open, "The event goes on the next invoice of "+e.Customer+". weir doesn't know yet when that closes.")
+		e.stand(Open, "The event goes on the next invoice of "+e.Customer+". weir doesn't know yet when that invoice closes.")
 	}
 }
 
@@ -132,7 +133,7 @@ func (e *Event) Outlook() string {
 	case Invoiced:
 		return fmt.Sprintf("Invoice %s doesn't change. %s", e.Invoice, e.credit(amount))
 	case Late:
-		return "The refund cancels the event, unless a later invoice has billed it. In that case, " + lowerFirst(e.credit(amount))
+		return "The refund cancels the event, unless a later invoice has billed the event. If one has, " + lowerFirst(e.credit(amount))
 	case Closing:
 		return "If the invoice is still a draft, the refund lowers it. Otherwise " + lowerFirst(e.credit(amount))
 	}
@@ -148,17 +149,19 @@ func (e *Event) credit(amount string) string {
 	byPolicy := hasLimit && slices.Contains(lanes.CarriedForward(e.db.Settings, lane), meter)
 	switch {
 	case e.stays:
-		return fmt.Sprintf("No later invoice of %s can take the refund, so you pay the %s back in %s. After the next comparison of "+
-			"invoices, %s show the amount.", e.Who(), amount, provider, where)
+		return fmt.Sprintf("No later invoice of %s can be lowered by the refund, so you have to pay the %s back in %s. "+
+			"After weir's next comparison of invoices, %s show the amount.", e.Who(), amount, provider, where)
 	case e.mayStay:
-		return fmt.Sprintf("The subscription of %s may have ended. If it has, you pay the %s back in %s, and otherwise the next invoice "+
-			"can take them. After the next comparison of invoices, %s show what is left to do.", e.Who(), amount, provider, where)
+		return fmt.Sprintf("The subscription of %s may have ended. If it has, you have to pay the %s back in %s. "+
+			"If it hasn't, the refund can lower the next invoice. After weir's next comparison of invoices, %s show what is "+
+			"left to do.", e.Who(), amount, provider, where)
 	case byPolicy:
-		return fmt.Sprintf("Relays credit the %s on the next invoice of %s. If no invoice can take it all, %s ask you to pay the "+
-			"rest back in %s.", amount, e.Who(), where, provider)
+		return fmt.Sprintf("Relays credit the %s on the next invoice of %s. If no invoice can be lowered by the whole amount, "+
+			"%s ask you to pay the rest back in %s.", amount, e.Who(), where, provider)
 	}
-	return fmt.Sprintf("The refund waits for your choice, since the meter lacks `carry_forward` or `write_off_up_to`. After the next "+
-		"comparison of invoices, %s offer to credit the %s on the next invoice of %s, or to record that you have paid them back in %s.",
+	return fmt.Sprintf("The refund waits for your decision, because the meter lacks the setting `carry_forward` or "+
+		"`write_off_up_to`. After weir's next comparison of invoices, %s offer two choices: credit the %s on the next "+
+		"invoice of %s, or record that you have paid them back in %s.",
 		where, amount, e.Who(), provider)
 }
 

@@ -83,14 +83,14 @@ func (e *Event) judgeState() {
 	switch {
 	case r.State == machine.Accepted, r.State == machine.Confirmed:
 	case r.Replaced:
-		e.stand(Unbilled, fmt.Sprintf("The event's item %d was replaced. %s names the item that stands for it.", r.ID, show))
-		e.refuse("Refund that item instead, by its identifier.")
+		e.stand(Unbilled, fmt.Sprintf("The event's item %d was replaced. %s names the replacement.", r.ID, show))
+		e.refuse("Refund the replacement instead: give its identifier as the event's id.")
 	case r.AbandonedAt != nil && !admin.MayBeBilled(r):
 		e.stand(Unbilled, fmt.Sprintf("The event is on no invoice, because its item %d was abandoned.", r.ID))
 		e.refuse("Nobody has paid for this event.")
 	case r.State.Open():
 		e.stand(Waiting, fmt.Sprintf("The event is on no invoice yet: its item %d is still to be sent.", r.ID))
-		e.refuse(fmt.Sprintf("Refund it once it is sent, or keep it from being billed with `weir abandon %d`.", r.ID))
+		e.refuse(fmt.Sprintf("Refund the event once it is sent, or keep it from being billed with `weir abandon %d`.", r.ID))
 	case admin.MayBeBilled(r):
 		e.stand(Waiting, fmt.Sprintf("weir doesn't know whether the event is billed: its item %d is %s.", r.ID, r.State))
 		e.refuse("Find out first whether the provider has the event. " + show + " says how.")

@@ -104,7 +104,8 @@ func (s *search) itemIDs(ctx context.Context) ([]int64, error) {
 		fmt.Sprintf(identitiesSQL, ledger.IndexedSQL, ledger.CustomerSQL), s.ID, f.Lanes, s.Tenant, ownKinds)
 	if err != nil && patient.Err() != nil && ctx.Err() == nil {
 		s.found.Incomplete = append(s.found.Incomplete,
-			"The search through older outbox rows took too long. `weir list --subject "+sanitize.Argument(s.ID)+"` has no time limit.")
+			"The search through older outbox rows took too long. To search without a time limit, run "+
+				"`weir list --subject "+sanitize.Argument(s.ID)+"`.")
 		return ids, nil
 	}
 	return append(ids, older...), err

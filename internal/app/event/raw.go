@@ -109,7 +109,7 @@ var otherCorrections = map[string]struct{ bills, instead string }{
 	"max": {"the highest value of a billing period",
 		"If this event has raised the maximum, lower it with `weir usage correct`, and its flags --tenant, --meter, --at and --to."},
 	"unique": {"the number of different keys in a billing period",
-		"If the key is wrong, and no other event of the period has it, enqueue an outbox row with the value -1."},
+		"If this event's `key` is wrong, and no other event of the period has that key, enqueue an outbox row with the value -1."},
 	"last":          {"the latest value of a billing period", "Let the application record the right value."},
 	"time_weighted": {"each level for as long as it holds", "Let the application record the right level with the same time."},
 }
@@ -129,7 +129,7 @@ type window struct {
 func (e *Event) readWindow(ctx context.Context, r *row) error {
 	if r.Aggregate == "" {
 		e.stand(Waiting, "The event is on no invoice, because `usage.meters` has no meter "+e.Meter+".")
-		e.refuse("Nothing of this meter is billed. `weir queue` says how to bill its usage or give it up.")
+		e.refuse("No usage of this meter is billed. `weir queue` says how to bill its usage or give it up.")
 		return nil
 	}
 	switch {
@@ -139,10 +139,11 @@ func (e *Event) readWindow(ctx context.Context, r *row) error {
 	case r.LargeState == "mixed":
 		e.stand(Waiting, "weir can't tell whether the event is billed: several events above the meter's `max_value` have the same "+
 			"tenant, time, dimensions and value, and only some of them are billed.")
-		e.refuse("A refund could give back what nobody has paid. To take back one that is billed, let the application record its " +
-			"negative value with the same time and dimensions. Then bill that correction, as `weir queue` says.")
+		e.refuse("A refund could give back what nobody has paid. To take back an event that is billed, let the application " +
+			"record its negative value with the same time and dimensions. Then bill that correction, as `weir queue` says.")
 	case r.LargeState == "waiting":
-		e.stand(Waiting, "The event is on no invoice yet: it exceeds the meter's `max_value`, and waits for a person.")
+		e.stand(Waiting, "The event is on no invoice yet: it exceeds the meter's `max_value`, so you have to decide "+
+			"whether to bill it.")
 		e.refuse(fmt.Sprintf("Nobody has paid for this event. To give it up, run `weir usage settle --why max_value --id %d --dismiss`.", r.LargeID))
 	case r.LargeState == "dismissed":
 		e.stand(Unbilled, "The event isn't billed: it exceeds the meter's `max_value`, and a person has given it up.")
@@ -181,15 +182,16 @@ func (e *Event) judgeWindow(w *window) {
 		e.stand(Unbilled, "weir doesn't bill this event: at its time, another program reported the meter.")
 		e.refuse("Correct the usage in the program that has reported it.")
 	case w.GivenUp.IsPositive() && billed.LessThan(e.Left()):
-		e.stand(Unbilled, "The event isn't billed: a person has given up "+e.Amount(w.GivenUp)+" of its hour.")
+		e.stand(Unbilled, "The event isn't billed: a person has given up "+e.Amount(w.GivenUp)+" of the usage in the event's hour.")
 		e.refuse("A refund would give back more than the customer has paid for that hour.")
 	case w.Address.Lane == "", w.Held && !w.HasItems, w.Waiting.IsPositive() && !w.Waiting.LessThan(w.Total):
-		e.stand(Waiting, "The event is on no invoice yet, because the usage of its hour waits for a person. "+waits)
+		e.stand(Waiting, "The event is on no invoice yet, because the usage of its hour waits for a fix or a decision. "+waits)
 	case w.Held, w.Waiting.IsPositive():
-		e.Notes = append(e.Notes, "A part of its hour's usage waits for a person, and may include this event. "+waits)
+		e.Notes = append(e.Notes, "Some usage of this event's hour isn't billed until somebody fixes something or decides. "+
+			"That usage may include this event. "+waits)
 	case w.GivenUp.IsPositive():
-		e.warnings = append(e.warnings, "A person has given up "+e.Amount(w.GivenUp)+" of this event's hour. "+
-			"If the event was among those, the customer hasn't paid for it.")
+		e.warnings = append(e.warnings, "A person has given up "+e.Amount(w.GivenUp)+" of the usage in this event's hour. "+
+			"If that included this event, the customer hasn't paid for it.")
 	case billed.LessThan(e.Left()):
 		e.warnings = append(e.warnings, "The usage of this event's hour adds up to only "+e.Amount(billed)+
 			". Check that the application hasn't taken the event back under another id.")

@@ -54,8 +54,9 @@ func (e *Event) Prepare(ctx context.Context) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("weir couldn't ask %s whether the meter %s is a sum. If it isn't, relays quarantine the refund.",
 			biller.Name, e.account.Meter))
 	default: // the lane would send a negative value to any meter, and a count would bill it as one more event
-		e.refuse(fmt.Sprintf("weir can't tell whether %s adds up the values of %s, until it has compared an invoice of %s. "+
-			"If it does, enqueue the negative value yourself.", biller.Name, e.account.Meter, e.Customer))
+		e.refuse(fmt.Sprintf("weir can't tell whether %s adds up the values of the meter %s, until it has compared an "+
+			"invoice of %s. If you know that the meter is a sum, enqueue the negative value yourself.",
+			biller.Name, e.account.Meter, e.Customer))
 	}
 	return warnings, nil
 }
@@ -68,8 +69,9 @@ func (e *Event) judgeAge(p provider.Provider, now time.Time) {
 		e.refuse(fmt.Sprintf("The event is too old for %s, and relays no longer compare its invoice. Give the customer a credit in %[1]s instead.",
 			p.Name))
 	default:
-		e.warnings = append(e.warnings, p.Name+" takes no usage as old as this event. So the refund is quarantined until it is settled as "+
-			"late usage: relays do that if the meter has `carry_forward` and `write_off_up_to`, and otherwise `weir queue` says how.")
+		e.warnings = append(e.warnings, p.Name+" accepts no usage as old as this event. So the refund is quarantined at first, "+
+			"and then handled as late usage. Relays do that by themselves if the meter has the settings `carry_forward` and "+
+			"`write_off_up_to`. Otherwise `weir queue` says what to do.")
 	}
 }
 

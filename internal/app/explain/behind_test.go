@@ -16,5 +16,5 @@ func TestUsageBehindAnItemIsNotSaidToGoByItself(t *testing.T) {
 	w.force(`UPDATE weir.deliveries SET state = 'quarantined', quarantine_reason = 'meter_unknown'`)
 	r := w.read(Query{Name: "acme"})
 	bills(t, r, "tokens 339 unsent-335 quarantined-4 = 0")
-	says(t, r.Bills[0].Steps[0].Why, "behind an item that waits for a person")
+	says(t, r.Bills[0].Steps[0].Why, "weir queue")
 }

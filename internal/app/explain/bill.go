@@ -21,7 +21,8 @@ func (b *book) tally() (t *tally) {
 	t.Steps.add(b.nameless(), t.Sent.Sub(t.Steps.after(t.Total)))
 	if unsent := t.Steps.of(Unsent); !b.doubled.IsZero() {
 		t.Steps = slices.DeleteFunc(t.Steps, func(s Step) bool { return s.Code == Unsent })
-		t.Steps.addFor(Unsent, "two subscriptions or prices would each bill it, so weir holds it: see weir status", unsent)
+		t.Steps.addFor(Unsent, "weir holds this usage, because two subscriptions or prices would each bill it; "+
+			"run weir status to see what to do", unsent)
 	}
 	t.Steps = t.Steps.worded(b.provider)
 	return t
@@ -86,11 +87,12 @@ func (b *book) noteProspect(bill *Bill) {
 func (b *book) step(bill *Bill) string {
 	text := "What to do: " + b.prospect.Step()
 	if bill.Ended.After(b.From) {
-		text = "What to do: weir invoices --customer " + sanitize.Argument(b.customer) + " looks for an invoice with this usage. " +
-			"If none has it and the customer owes it, bill it by hand, unless somebody has done so."
+		text = "What to do: run weir invoices --customer " + sanitize.Argument(b.customer) +
+			" to look for an invoice with this usage. If no invoice has the usage and the customer owes it, " +
+			"bill it by hand, unless somebody has done so."
 	}
 	if slices.ContainsFunc(b.lines, func(l *line) bool { return l.Invoice == "" && l.Unsettled }) {
-		text += " The queue has the choices for what is unbilled by now."
+		text += " For the usage that weir already knows to be unbilled, run weir queue to see your choices."
 	}
 	return text
 }
@@ -126,23 +128,26 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		note("The figures lack %s whose value or time can't be read.", units.Plural(unreadable, "item"))
 	}
 	if slices.ContainsFunc(b.items, func(i *items) bool { return i.kind == copied }) {
-		note("This includes copies of usage that is billed elsewhere, for a destination that doesn't invoice them.")
+		note("These figures include copies of usage that another lane bills. This destination doesn't invoice the copies.")
 	}
 	if b.skipsItems() {
 		note("This customer has too many items to read, so the figures come from hourly totals. Items that your " +
-			"application enqueues itself may be missing until they are confirmed. weir explain --all-items reads every item.")
+			"application enqueues itself may be missing until they are confirmed. To read every item, run weir explain " +
+			"with --all-items.")
 	}
 	if t.rebuilt {
 		note("weir no longer keeps all hourly totals of this period. The figures come from what it has sent instead.")
 	}
 	if !t.removed.IsZero() {
-		note("weir no longer keeps the items for %s of what it has sent. That figure comes from the hourly totals.", Number(t.removed))
+		note("weir no longer keeps the items for %s of the usage that it has sent. That amount comes from the hourly totals.",
+			Number(t.removed))
 	} else if b.lostItems() && t.rows == 0 {
 		note("weir may have removed items of this period, so the total may be too low.")
 	}
 	for _, d := range b.sources {
 		if t.rows > 0 && d.rowsGone != nil && d.rowsGone.After(b.From) {
-			note("The single rows that were recorded until %s are no longer kept. The totals include them.", moment(*d.rowsGone))
+			note("The rows of raw usage that were recorded until %s are no longer kept. The totals include them.",
+				units.Time(*d.rowsGone))
 			break
 		}
 	}
@@ -151,22 +156,23 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		case l.Invoice != "" || !l.Start.Before(b.To) || !l.End.After(b.From):
 		case !l.Lacks.IsZero():
 			outcome := l.shown().Outcome()
-			note("%s, used between %s and %s, is on no invoice. %s", Number(l.Lacks), moment(l.Start), moment(l.End), outcome)
+			note("Usage of %s %s between %s and %s is on no invoice. %s",
+				Number(l.Lacks), b.meter, units.Time(l.Start), units.Time(l.End), outcome)
 		case l.Why != "":
-			note("Between %s and %s, %s.", moment(l.Start), moment(l.End), l.Why)
+			note("Between %s and %s, %s.", units.Time(l.Start), units.Time(l.End), l.Why)
 		}
 	}
 	if b.line == nil {
 		return notes
 	}
 	if b.line.Status == verdict.NotCompared && !bill.Has(NotCompared) && !bill.Has(OldReporter) && !b.foreign(t) {
-		note("weir couldn't check this line: %s.", b.line.Why)
+		note("weir couldn't compare this invoice line with the usage: %s.", b.line.Why)
 	}
 	for _, c := range b.line.Causes {
 		if c.Possible || b.line.Status == verdict.NotCompared {
-			note("Up to %s: %s.", Number(c.Quantity.Abs()), c.Why)
+			note("Possible cause of a difference on the invoice: up to %s %s.", Number(c.Quantity.Abs()), c.Why)
 		} else if isNoted(c) {
-			note("%s %s%s.", Number(c.Quantity.Abs()), showings[c.Code].verb, c.Why)
+			note("Cause of a difference on the invoice: %s %s%s.", Number(c.Quantity.Abs()), showings[c.Code].verb, c.Why)
 		}
 	}
 	for _, text := range b.line.Notes {

@@ -85,7 +85,8 @@ func (b *book) pending(t *tally, w *window, quantity decimal.Decimal) {
 	case w.shadowed():
 		t.Steps.add(BeforeWeir, quantity)
 	case w.held == "" && w.behind:
-		t.Steps.addFor(Unsent, "it gathers behind an item that waits for a person: weir queue says what to do", quantity)
+		t.Steps.addFor(Unsent, "this usage waits behind an earlier item that needs a fix or a decision; "+
+			"run weir queue to see what to do", quantity)
 	case w.held == "":
 		t.Steps.add(Unsent, quantity)
 	default:

@@ -158,7 +158,7 @@ func TestLateItemsOfBothSigns(t *testing.T) {
 	w.exec(`UPDATE weir.invoice_lines SET policy_until = now() + interval '1 hour'`)
 	r := w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 27 = 27 late-7 = 20")
-	says(t, r.Bills[0].Invoice.Outcome(), "7 is about to be settled by the policy")
+	says(t, r.Bills[0].Invoice.Outcome(), "7 is about to be carried over or written off")
 }
 
 func TestUsageOnTwoLinesIsOwedOnce(t *testing.T) {

@@ -38,7 +38,8 @@ func (r *Report) CustomerLines(ctx context.Context, do func(*CustomerLine) error
 		}
 		for _, other := range all {
 			if other.book.meter == b.meter && other.book.account != b.account {
-				return fmt.Errorf("%w: one file would mix %s of %s with that of %s: name an invoice, or a customer and a lane",
+				return fmt.Errorf("%w: one file would mix the usage of meter %s by %s with that by %s. "+
+					"Export one invoice, or one customer and lane",
 					ErrQuery, b.meter, other.book.account.words(), b.account.words())
 			}
 		}

@@ -257,7 +257,8 @@ func (x *export) closeUsed() (lines []Event) {
 		switch {
 		case found.rows < all.rows:
 			line.rows = all.rows - found.rows
-			line.Status = fmt.Sprintf("weir has counted %s on this day, and no longer keeps %s. This is their sum.",
+			line.Status = fmt.Sprintf("weir has counted %s on this day, and no longer keeps %s. "+
+				"This line is the sum of the removed rows.",
 				units.Plural(all.rows, "row"), units.Plural(line.rows, "row"))
 		case lacks.IsZero():
 			continue
@@ -265,7 +266,8 @@ func (x *export) closeUsed() (lines []Event) {
 			line.Status = "weir no longer keeps the rows of this day. This is their sum."
 		default:
 			line.Type = EventsDifference
-			line.Status = "The day's total differs from its rows, as when a period begins within a window."
+			line.Status = "The day's total differs from the sum of its rows by this amount. " +
+				"That can happen when a billing period begins within a window."
 		}
 		lines = append(lines, line)
 	}
@@ -287,7 +289,7 @@ func (x *export) goneOfAll() string {
 	}
 	gone := fmt.Sprintf("weir has counted %s, and no longer keeps %s.", units.Plural(x.bill.Rows, "row"), units.Plural(x.bill.Rows-found, "row"))
 	if found > 0 {
-		gone += " The days before " + first.Format("2 Jan 2006") + " are gone."
+		gone += " The rows of the days before " + first.Format("2 Jan 2006") + " are gone."
 	}
 	return gone
 }

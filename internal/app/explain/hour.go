@@ -43,8 +43,8 @@ func (r *reader) readHour(ctx context.Context) error {
 	}
 	rows := r.q.Rows || r.q.Next != ""
 	if rows && len(chosen) > 1 {
-		return fmt.Errorf("%w: rows are shown for one meter and period, and this hour has %d: name the meter, and if need be "+
-			"the lane, or a time in the period with --at", ErrQuery, len(chosen))
+		return fmt.Errorf("%w: rows are shown for one meter and billing period at a time, but this hour has %d. "+
+			"Choose one with --meter, and if need be with --lane or --at", ErrQuery, len(chosen))
 	}
 	for _, i := range chosen {
 		b, bill := r.books[i], r.Bills[i]

@@ -40,9 +40,9 @@ func newReader(c Config, q Query) (*reader, error) {
 	case q.Name == "":
 		return nil, fmt.Errorf("%w: name a tenant, a customer or an invoice", ErrQuery)
 	case q.Hour.IsZero() && (q.Rows || q.Next != "" || q.Skip != 0):
-		return nil, fmt.Errorf("%w: items and rows are shown for one hour: name it", ErrQuery)
+		return nil, fmt.Errorf("%w: items and rows are shown for one hour at a time, so choose the hour with --hour", ErrQuery)
 	case q.Skip < 0 || q.Skip > maxSkip:
-		return nil, fmt.Errorf("%w: skip 0 to %d items; weir list shows any number", ErrQuery, maxSkip)
+		return nil, fmt.Errorf("%w: --skip must be between 0 and %d. To see more items, use weir list", ErrQuery, maxSkip)
 	case slices.ContainsFunc([]time.Time{q.At, q.Hour}, func(t time.Time) bool { return !t.IsZero() && (t.Year() < 2000 || t.Year() > 2199) }):
 		return nil, fmt.Errorf("%w: name a time in the years 2000 to 2199", ErrQuery)
 	}

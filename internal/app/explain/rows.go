@@ -135,7 +135,7 @@ func findRows(ctx context.Context, trails []*trail, next string, hide []string) 
 	if next != "" {
 		_, err := fmt.Sscanf(next, cursorFormat, &c.trail, &c.start, &c.xact, &c.skip, &c.found, &c.kept)
 		if err != nil || c.String() != next || min(int64(c.trail), c.start, c.xact, c.skip, c.found, c.kept) < 0 || c.trail >= len(trails) || c.skip > 1<<40 {
-			return nil, fmt.Errorf("%w: %q is no place in this hour's rows: begin again without it", ErrQuery, next)
+			return nil, fmt.Errorf("%w: --next %q isn't a position in this hour's rows. Start again without --next", ErrQuery, next)
 		}
 	}
 	page := &Rows{Rows: []Row{}, Counted: new(int64)}
@@ -209,7 +209,8 @@ func (r *Rows) summary() string {
 	case r.Counted == nil:
 		return fmt.Sprintf("weir still has %s of this hour.", found)
 	case r.Found < *r.Counted:
-		return fmt.Sprintf("weir has counted %s in this hour, and no longer keeps %s. The totals include them.", units.Plural(*r.Counted, "row"), units.Plural(*r.Counted-r.Found, "row"))
+		return fmt.Sprintf("weir has counted %s in this hour, and no longer keeps %s. The totals include them.",
+			units.Plural(*r.Counted, "row"), units.Plural(*r.Counted-r.Found, "row"))
 	case r.Found == 0:
 		return "This hour has no rows."
 	}

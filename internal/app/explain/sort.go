@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
@@ -130,7 +131,8 @@ func (r *reader) frame() {
 	}
 	for _, d := range r.sources.read() {
 		if d.uncounted != nil && d.now.Sub(*d.uncounted) > time.Minute {
-			r.Notes = append(r.Notes, fmt.Sprintf("Usage that was recorded since %s isn't counted yet, and may be missing here.", moment(*d.uncounted)))
+			r.Notes = append(r.Notes, fmt.Sprintf("Usage that was recorded since %s isn't counted yet, and may be missing here.",
+				units.Time(*d.uncounted)))
 			break
 		}
 	}

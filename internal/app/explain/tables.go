@@ -23,7 +23,7 @@ func (r *reader) readTables(ctx context.Context) error {
 		hasUsage := len(r.sources.all) == 1 || len(d.windows) > 0
 		if d.ReadComparisons != nil && hasUsage {
 			d.comparisons, err = d.ReadComparisons(ctx)
-			d.goOnWithout("Whether the application's tables agree with this usage is unknown", err)
+			d.goOnWithout("weir couldn't read whether the application's tables agree with this usage", err)
 		}
 		return nil
 	})

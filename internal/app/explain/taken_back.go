@@ -51,7 +51,7 @@ func (r *reader) readTakenBack(ctx context.Context) error {
 			d.takenBack, err = fetch.Fields(rows, func(t *takenFromBill) []any {
 				return []any{&t.bill, &t.Table, &t.Tenant, &t.Meter, &t.Quantity, &t.Rows}
 			})
-			d.goOnWithout("Whether weir has taken back usage that was billed twice is unknown", err)
+			d.goOnWithout("weir couldn't read whether it has taken back usage that was billed twice", err)
 		}
 		return nil
 	})
@@ -74,7 +74,7 @@ func (t TakenBack) note(database string) string {
 	if database != "" {
 		command += " --database " + database
 	}
-	return fmt.Sprintf("weir has taken back %s that the table %s had billed a second time, for %s of tenant %s. "+
+	return fmt.Sprintf("Tenant %s was billed twice for %s of the table %s, so weir has taken back %s %s. "+
 		"The command %s lists those rows.",
-		units.Thousands(t.Quantity.String()), t.Table, units.Plural(t.Rows, "row"), t.Tenant, command)
+		t.Tenant, units.Plural(t.Rows, "row"), t.Table, units.Thousands(t.Quantity.String()), t.Meter, command)
 }

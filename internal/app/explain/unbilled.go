@@ -14,7 +14,7 @@ func (s sources) readUnbilled(ctx context.Context) error {
 	return s.each(ctx, func(ctx context.Context, d *source) (err error) {
 		if d.ReadUnbilled != nil && d.unbilled == nil && d.notes == nil {
 			d.unbilled, err = d.ReadUnbilled(ctx)
-			d.goOnWithout("Usage that waits for a person may be missing here", err)
+			d.goOnWithout("weir couldn't read the usage that waits for a fix or a decision, so it may be missing here", err)
 		}
 		return nil
 	})
@@ -39,7 +39,8 @@ func (r *reader) addUnbilled() {
 	for _, b := range r.Bills {
 		missing := unbilled.Add(r.config.ofMeter(parts, b.Meter)).Uncounted()
 		if len(missing) > 0 {
-			b.Summary += " Not included, of this or another period: " + strings.ReplaceAll(missing.Words(), "`", "") + "."
+			b.Summary += " The total leaves out this unbilled usage, which may be from any period: " +
+				strings.ReplaceAll(missing.Words(), "`", "") + "."
 		}
 	}
 }

@@ -62,8 +62,8 @@ func reading(aggregate string) string {
 	case "time_weighted":
 		return "Each day shows the level multiplied by the time for which it lasted. The days add up to the total."
 	case "max":
-		return "The total is the highest value of the period. Each day shows by how much that had risen when weir reported it, " +
-			"not the day's own peak. These rises add up to the total."
+		return "The total is the highest value of the period. Each day shows by how much weir raised the reported " +
+			"maximum on that day, not the day's own peak. These rises add up to the total."
 	case "unique":
 		return "The total is the number of different things in the period. Each day shows how many new ones weir reported, " +
 			"not how many were active. These add up to the total."
@@ -84,12 +84,14 @@ func (b *Bill) summary() string {
 	case b.allWrittenOff():
 		said = fmt.Sprintf("%s used, and written off.", total)
 	case b.PriceRemoved:
-		said = fmt.Sprintf("%s used. The meter's price had been removed from the subscription by %s, and weir knows of no later one.",
-			total, moment(b.Ended))
+		said = fmt.Sprintf("%s used. The meter's price had been removed from the subscription by %s, and weir knows of no "+
+			"later price.", total, units.Time(b.Ended))
 	case !b.Ended.IsZero():
-		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later one.", total, moment(b.Ended))
+		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later subscription.",
+			total, units.Time(b.Ended))
 	case !b.Cut.IsZero():
-		said = fmt.Sprintf("%s used. The period ended early, at %s, and weir knows of no later one.", total, moment(b.Cut))
+		said = fmt.Sprintf("%s used. The billing period ended early, at %s, and weir knows of no later period.",
+			total, units.Time(b.Cut))
 	case b.NoInvoice != "":
 		said = fmt.Sprintf("%s used, and weir expects no invoice. %s", total, b.NoInvoice)
 	case b.Unseen:
@@ -135,7 +137,7 @@ func (b *Bill) allWrittenOff() bool {
 func (i *Invoice) Outcome() string {
 	waits := "waits for a decision"
 	if i.Settling {
-		waits = "is about to be settled by the policy"
+		waits = "is about to be carried over or written off, as your settings allow"
 	}
 	var parts []string
 	for _, part := range []struct {
@@ -151,8 +153,6 @@ func (i *Invoice) Outcome() string {
 	}
 	return "Of the difference, " + strings.Join(parts, ", and ") + "."
 }
-
-func moment(t time.Time) string { return t.UTC().Format("2 Jan 2006 15:04") + " UTC" }
 
 // Name returns the item's id, after its database if there are several.
 func (i Item) Name() string {
@@ -199,5 +199,5 @@ func ParseTime(text string) (time.Time, error) {
 			return at.UTC(), nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("%q is no time: write it like 2026-11-30 or 2026-11-30T22, in UTC", text)
+	return time.Time{}, fmt.Errorf("%q isn't a time: write it like 2026-11-30 or 2026-11-30T22, in UTC", text)
 }

@@ -22,35 +22,42 @@ func lineAdvice(lines []LateLine) (all []string) {
 func causeAdvice(code verdict.Code) string {
 	switch code {
 	case verdict.Unsent, verdict.Quarantined, verdict.Rejected, verdict.Uncertain, verdict.Held:
-		return "Some usage hasn't been accepted: fix what weir status names. Once it is sent, it can be carried forward."
+		return "Some usage isn't on its invoice, because the provider hasn't accepted it yet. Run weir status, and fix the " +
+			"cause that it names. Once the usage is sent, it can be carried forward to a later invoice."
 	case "billed_twice":
-		return "Two prices bill the same usage. If weir status asks whether both are meant, answer that first. If they aren't, " +
-			"correct the subscription and the bill, and write the difference off."
+		return "Two prices bill the same usage. If weir status asks whether you intend both prices, answer that first. " +
+			"If one price is a mistake, correct the subscription and the bill, and write the difference off."
 	case "no_price", "no_subscription":
-		return "No price bills some usage: correct the subscription and the bill, and write the difference off. If it is a " +
-			"free tier's, weir status shows the setting that says so."
+		return "Some usage isn't billed, because the customer had no subscription with a price for it. If the customer " +
+			"should pay, correct the subscription and the bill, and write the difference off. If the usage belongs to a " +
+			"free tier, run weir status, which shows the setting that makes it free."
 	case "meter_replaced":
 		return "A price is on a deactivated meter: give the subscription a price on the new meter. Only then can the " +
 			"usage be carried forward."
 	case "draft":
 		return "An invoice is still a draft: finalize it, which bills its usage."
 	case "credit":
-		return "A credit has reached no invoice: refund it, and write it off with --billed-by-hand."
+		return "A customer is owed a credit that no invoice has deducted. Refund the amount at the provider, and record that " +
+			"with weir invoices write-off --billed-by-hand."
 	case "unmatched":
-		return "A correction has reached no invoice: if its original was billed, refund it, and write it off with --billed-by-hand."
+		return "A negative correction is on no invoice. If the usage that it corrects was billed, refund the amount at the " +
+			"provider, and record that with weir invoices write-off --billed-by-hand."
 	case verdict.Abandoned:
 		return "An abandoned item may have been billed: check whether its replacement was billed too."
 	case verdict.Regenerated:
-		return "A regenerated invoice bills usage that was carried forward: weir invoices carry takes that carry back."
+		return "Some usage is billed twice: it was carried forward to a later invoice, and then its own invoice was " +
+			"regenerated with it. Run weir invoices carry, which takes the carried usage back."
 	case verdict.OldReporter:
-		return "Another job has reported a different quantity: find the hours with weir usage compare, and correct the invoice."
+		return "Another job has reported some of the period's usage, and its quantity differs from what weir has counted. " +
+			"Find the hours with weir usage compare, and correct the invoice."
 	case verdict.MoreAtProvider:
-		return "An invoice has more than weir sent: find the other sender, repeat or edit. Meanwhile relays carry only " +
-			"credits for that customer's meter. If your own code has sent missed usage again, write off both that usage " +
-			"and the surplus with --billed-by-hand."
+		return "An invoice bills more than weir sent. Look for another sender, a duplicate event, or an edit of the invoice. " +
+			"Until this is settled, relays carry forward only credits for that customer and meter, and no late usage. " +
+			"If your own code has resent usage that missed an invoice, write off both that usage and the surplus with " +
+			"weir invoices write-off --billed-by-hand."
 	case verdict.LessAtProvider:
-		return "An invoice lacks usage that was accepted in time: look for a price change or an edit, " +
-			"and for dropped events with weir reconcile."
+		return "An invoice lacks usage that the provider accepted in time. Check whether the price was changed or the " +
+			"invoice was edited, and run weir reconcile to look for events that the provider has dropped."
 	}
 	return ""
 }
@@ -72,8 +79,8 @@ func driftAdvice(hours []reconcile.Comparison) (all []string) {
 			continue
 		}
 		if surplus {
-			all = appendNew(all, "Where no item explains a surplus, find who else reports to the meter. "+
-				"If that usage should be billed, select the hour and add --acknowledge.")
+			all = appendNew(all, "Where the provider has more than weir sent and no item explains it, find out who else "+
+				"reports usage to the meter. If that usage should be billed, run weir reconcile for only that hour with --acknowledge.")
 		} else {
 			all = appendNew(all, shortfallAdvice)
 		}
@@ -81,27 +88,30 @@ func driftAdvice(hours []reconcile.Comparison) (all []string) {
 	return all
 }
 
-const refusalAdvice = "Where the provider gives no sum, check that the key is of the account that got the items. " +
-	"If Stripe has never had the customer, relays or --apply put all its items into weir queue, provided that the key may " +
-	"read customers. Otherwise use --missing only for items that the provider has dropped: weir list --customer has their ids."
+const refusalAdvice = "Where the provider returns no sum, the usage may not be billed. Check that the lane's API key belongs " +
+	"to the account that got the items. If Stripe has never had the customer, and the API key may read customers, a relay " +
+	"or --apply rejects all of the customer's items, and weir queue says what to do. Otherwise use --missing, but only " +
+	"for items that the provider has dropped. weir list --customer shows their ids."
 
-const shortfallAdvice = "Where weir has more, wait a day if the invoice can, since the provider may count late. Then bill " +
-	"raw usage with --bill-shortfalls. Use --missing only for items that the provider says it has dropped: any other is " +
-	"billed twice if you enqueue it again."
+const shortfallAdvice = "Where the provider has less than weir sent, it may still count the rest. So wait a day, unless " +
+	"the invoice is due sooner. Then bill the missing raw usage with --bill-shortfalls. Use --missing only for items that " +
+	"the provider says it has dropped, because any other item is billed twice if you enqueue it again."
 
 // candidateAdvice says what to do about an item that could explain a drift. surplus says that the provider has more.
 func candidateAdvice(item reconcile.Candidate, surplus bool) string {
 	switch {
 	case item.State == machine.Uncertain:
-		return "An uncertain item may have arrived: run weir recover, which decides only what the sums prove."
+		return "An uncertain item may explain the difference: weir doesn't know whether it has arrived. Run weir recover, " +
+			"which decides an item only if the provider's sums prove what happened to it."
 	case item.State == machine.Rejected:
 		return "A rejected item may have been counted: look in the provider's request log before you replace or abandon it."
 	case surplus && item.Value.IsNegative():
-		return "A negative item may have been dropped. Wait a day if the invoice can, since the provider may count late. " +
-			"Only if it says that it has dropped the item, name it with --missing, and then run weir replace."
+		return "The provider may have dropped a negative item, or may still count it. Wait a day, unless the invoice is due " +
+			"sooner. Only if the provider says that it has dropped the item, give the item's id to --missing, and then run " +
+			"weir replace."
 	case surplus:
-		return "An accepted item may have been counted twice. Correct that at the provider, but only if its request log " +
-			"proves it, and only once: run weir reconcile again before you repeat that."
+		return "An accepted item may have been counted twice. If the provider's request log proves that, correct the " +
+			"usage at the provider. Don't correct it twice: run weir reconcile again before any further correction."
 	}
 	return shortfallAdvice
 }

@@ -84,7 +84,8 @@ The exit code is 3 if a difference is unexplained. Otherwise it is 1 if a databa
 				return err
 			}
 			if _, known := all[0].Settings.Usage.Meters[q.Meter]; q.Meter != "" && !known && len(r.Bills) == 0 {
-				r.Notes = append(r.Notes, fmt.Sprintf("There is no meter %s in usage.meters, or in this period's items and lines. Without --meter, all are shown.", q.Meter))
+				r.Notes = append(r.Notes, fmt.Sprintf("There is no meter %s in usage.meters, or in this period's items and "+
+					"invoice lines. To see all meters, leave out --meter.", q.Meter))
 			}
 			switch {
 			case events:
@@ -143,7 +144,7 @@ func printBills(w kit.Text, r *explain.Report, days, hours bool) {
 		w.Say("%s", note)
 	}
 	if len(r.Tables) > 0 {
-		w.Say("\nThe application's tables, for all tenants:")
+		w.Say("\nThe application's tables, compared with the recorded usage of all tenants:")
 	}
 	for _, table := range r.Tables {
 		if table.Database != "" {
@@ -169,12 +170,12 @@ func printBills(w kit.Text, r *explain.Report, days, hours bool) {
 	}
 	if len(r.Unbilled) > 0 {
 		if len(r.Bills) == 0 {
-			w.Say("Nothing was counted or invoiced in this period. --at chooses another one.")
+			w.Say("Nothing was counted or invoiced in this period. Choose another period with --at.")
 		}
 		w.Unbilled(r.Unbilled, mostShares)
-		w.Say("That is of all periods. weir queue says what to do.")
+		w.Say("This unbilled usage is from all billing periods. Run weir queue to see what to do.")
 	} else if len(r.Bills) == 0 {
-		w.Say("Nothing was used or invoiced in this period. --at chooses another one.")
+		w.Say("Nothing was used or invoiced in this period. Choose another period with --at.")
 	}
 }
 
@@ -262,7 +263,7 @@ func sparkline(b *explain.Bill) string {
 
 func printDetail(w kit.Text, b *explain.Bill) {
 	d := b.Detail
-	w.Say("\nThe hour from %s:", d.Hour.Format("2 Jan 2006 15:04"))
+	w.Say("\nThe hour from %s:", d.Hour)
 	var f figures
 	f.add("Used", d.Total, "")
 	f.steps(d.Steps)

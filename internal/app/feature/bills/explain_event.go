@@ -51,7 +51,7 @@ func printEvent(w kit.Text, e *event.Event) {
 		w.Say("  %s", event.Plain(sentence))
 	}
 	if e.NoRefund != "" {
-		w.Say("  It can't be refunded. %s", event.Plain(e.NoRefund))
+		w.Say("  The event can't be refunded. %s", event.Plain(e.NoRefund))
 	} else if e.Refundable() {
 		w.Say("  To refund it: %s", e.Command())
 	}

@@ -29,9 +29,10 @@ func invoicesCommand() *kit.Command {
 		Use:   "invoices",
 		Short: "Compare finalized invoices with the items",
 		Long: `Compare each metered line of finalized invoices with what weir's items for that customer and
-meter add up to in the line's period. A line is equal, differs (by how much, and why), or is not
-compared (why). It compares quantities, never prices. Relays do the same by themselves; this
-command asks the provider at once, and stores the results if its role may.
+meter add up to in the line's period. For each line, it says whether the two are equal, by how much
+and why they differ, or why they can't be compared. It compares quantities, never prices. Relays
+do the same by themselves. This command asks the provider at once, and stores the results if its
+database role may write them.
 
 A Stripe key must be allowed to read invoices, prices, subscriptions and meters. A Metronome token
 must be allowed to read invoices, products, customers and billable metrics, and each customer
@@ -112,12 +113,12 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 		if r.Settled {
 			result += ", settled"
 		} else if r.Settling {
-			result += ", left to the policy"
+			result += ", relays will settle it"
 		}
 		for _, c := range r.Causes {
 			details = append(details, invoice.CauseText(c))
 		}
-		t.Row(r.Invoice, customerText(&r.Line), cmp.Or(r.Meter, "-"), r.Start.Format(periodBound), r.End.Format(periodBound),
+		t.Row(r.Invoice, customerText(&r.Line), cmp.Or(r.Meter, "-"), r.Start, r.End,
 			expected, r.Quantity, result, strings.Join(append(details, r.Notes...), "; "))
 	}
 	t.PrintBetween("", "\n")
@@ -125,16 +126,16 @@ func printInvoices(w kit.Text, l LaneInvoices, maxRequests int) {
 		units.Plural(l.Requests, "request"), units.Count(l.Count(verdict.Equal)),
 		units.Count(l.Count(verdict.Differs)), units.Count(l.Count(verdict.NotCompared)))
 	if len(l.Unlined) > 0 {
-		w.Say("This usage is on no line:")
+		w.Say("This usage is on no invoice:")
 		printLate(w, lateLines(l.Unlined))
 	}
 	t = w.Table("CUSTOMER", "METER", "FROM", "TO", "WHY")
 	for _, s := range l.Excused {
-		t.Row(customerText(&s.Line), s.Meter, s.Start.Format(periodBound), s.End.Format(periodBound), s.Why)
+		t.Row(customerText(&s.Line), s.Meter, s.Start, s.End, s.Why)
 	}
-	t.PrintBetween("This usage is on no line, and isn't compared:\n", "")
+	t.PrintBetween("This usage is on no invoice, and isn't compared:\n", "")
 	if l.Unreadable > 0 {
-		w.Say("Left out %s without a customer that the lane can read.", units.Plural(l.Unreadable, "item"))
+		w.Say("The comparison leaves out %s whose customer can't be read from the payload.", units.Plural(l.Unreadable, "item"))
 	}
 	if l.Incomplete != "" {
 		w.Say("The comparison is incomplete: %s.", l.Incomplete)

@@ -22,8 +22,6 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
 
-const periodBound = "2006-01-02T15:04Z"
-
 func lineFlags(c *kit.Command, f *store.Filter) {
 	c.StringVar(&f.Lane, "lane", "", "only this `lane`")
 	c.StringVar(&f.Customer, "customer", "", "only this `customer`, by id or ingest alias")
@@ -36,8 +34,8 @@ func invoicesLateCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "late",
 		Short: "List usage that missed its invoice, and other unsettled differences",
-		Long: `List usage that missed its invoice or is on no line, and all other differences that nobody
-has settled, by customer. It shows what the latest comparison has stored, and makes no request.
+		Long: `List usage that missed its invoice or is on no invoice, and all other differences that nobody
+has settled, by customer. It shows what the latest comparison has stored, without asking the provider.
 
 An amount is negative if the customer was billed too much. MISSED is the part that the provider
 has accepted, which weir invoices carry can bill. The exit code is 3 if anything needs you.`,
@@ -50,7 +48,7 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 			}
 			out, absent := map[string]any{"lines": lines}, checkDatabases(ctx, a.DB)
 			if absent != nil {
-				absent = fmt.Errorf("the lines are not compared now, so this list may be out of date: %w", absent)
+				absent = fmt.Errorf("invoices can't be compared at the moment, so this list may be out of date: %w", absent)
 				out["incomplete"] = absent.Error()
 			}
 			w := a.Result(out)
@@ -58,7 +56,7 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 				w.Say("Warning: %s.", absent.Error())
 			}
 			if len(lines) == 0 {
-				w.Say("No difference is unsettled among the lines that were compared.")
+				w.Say("None of the invoice lines that weir has compared has an unsettled difference.")
 				return absent
 			}
 			printLate(w, lines)
@@ -70,9 +68,10 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 				w.Say("%s", advice)
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
-				w.Say("Settle them with weir invoices carry or weir invoices write-off.")
+				w.Say("Bill the missed usage on the next invoice with weir invoices carry, or give it up with weir invoices write-off.")
 			} else {
-				w.Say("None of this can be carried forward now. Look up each invoice with weir explain. Then correct the bill if need be and use weir invoices write-off.")
+				w.Say("None of this can be carried forward to a later invoice now. Look up each invoice with weir explain, " +
+					"and correct the bill by hand if need be. Then close the difference with weir invoices write-off.")
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return l.Refund.Currency != "" }) {
 				w.Say("After you have paid a refund, record it with weir invoices write-off --billed-by-hand.")
@@ -111,9 +110,9 @@ func printLate(w kit.Text, lines []LateLine) {
 			why = append(why, "refund "+l.Refund.String())
 		}
 		if l.Settling {
-			why = append(why, "left to the policy: relays carry it, write it off, or ask you")
+			why = append(why, "nothing to do yet: relays will carry it forward, write it off, or ask you")
 		}
-		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start.Format(periodBound), l.End.Format(periodBound),
+		t.Row(customerText(&l.Line), l.Meter, cmp.Or(l.Invoice, "none"), l.Start, l.End,
 			l.Amount, l.Missed, strings.Join(why, "; "))
 	}
 	t.Print()
@@ -127,8 +126,8 @@ func invoicesCarryCommand() *kit.Command {
 price. This can't be undone. First check that nobody has billed it by hand. If an invoice was
 regenerated after usage was carried from it, this takes that usage back.
 
-It reads each line's invoice and prices again, shows what the usage would have cost and what it
-can cost now, and prints a token: --yes --token --reason does it.`
+The command reads each line's invoice and prices again, and shows what the usage would have cost
+and what it can cost now. To confirm, run the command that it prints, with your reason.`
 	c.PositiveVar(&s.budget.Max, "max-requests", 1000, "maximum number of requests to the provider")
 	return c
 }
@@ -138,12 +137,12 @@ func invoicesWriteOffCommand() *kit.Command {
 	c := s.command("write-off")
 	c.Short = "Accept that an invoice differs from the usage"
 	c.Long = `Accept a difference that you waive, or have corrected by hand. Nothing is sent. This can't be
-undone. Usage that arrives later is listed again. Say which it is, or a later correction of the
-usage needs you too.
+undone. Usage that arrives later is listed again. Add --waived or --billed-by-hand, so that weir
+knows whether the customer has paid. Otherwise it has to ask you if the usage is corrected later.
 
-It shows what it would do, and prints a token: --yes --token --reason does it.`
-	c.BoolVar(&s.waived, "waived", false, "the customer doesn't pay for it, so a later correction refunds nothing")
-	c.BoolVar(&s.byHand, "billed-by-hand", false, "you have billed or refunded it, so a later correction is credited")
+The command shows what it would do. To confirm, run the command that it prints, with your reason.`
+	c.BoolVar(&s.waived, "waived", false, "the customer doesn't pay for the usage, so a later correction refunds nothing")
+	c.BoolVar(&s.byHand, "billed-by-hand", false, "you have billed or refunded the usage, so a later correction is credited")
 	return c
 }
 
@@ -182,10 +181,11 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 		return err
 	}
 	if err := checkDatabases(ctx, a.DB); err != nil {
-		return fmt.Errorf("%s: the lines are not compared, so nothing was done: %w", act.Name, err)
+		return fmt.Errorf("%s: invoices can't be compared at the moment, so nothing was done: %w", act.Name, err)
 	}
 	if len(lines) == 0 {
-		return errors.New("no unsettled line fits, so nothing was done: weir invoices late lists them")
+		return errors.New("no invoice line with an unsettled difference matches, so nothing was done: " +
+			"weir invoices late lists those that have one")
 	}
 	var plans []*store.Settlement
 	var result action.Changes[store.Decision]
@@ -205,7 +205,7 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	if !slices.ContainsFunc(result.Changes, func(d store.Decision) bool { return d.Refused == "" }) {
 		printDecisions(a.Result(result), result.Changes, s.done)
 		return errors.New("none of this usage can be carried forward now: " +
-			"if the reason above lasts, correct the bill by hand, and use weir invoices write-off")
+			"if the reason above doesn't go away, correct the bill by hand, and use weir invoices write-off")
 	}
 	words := action.Selection("unsettled", "invoice lines",
 		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)
@@ -258,7 +258,7 @@ func printDecisions(w kit.Text, decisions []store.Decision, done string) {
 		if d.Refused == "" && d.Warning != "" {
 			result += "; MAY BILL TOO MUCH: " + d.Warning
 		}
-		t.Row(d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start.Format(periodBound), d.End.Format(periodBound), d.Amount, result)
+		t.Row(d.Customer, d.Meter, cmp.Or(d.Invoice, "none"), d.Start, d.End, d.Amount, result)
 	}
 	t.Print()
 }

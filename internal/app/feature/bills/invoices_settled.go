@@ -15,8 +15,8 @@ func invoicesSettledCommand() *kit.Command {
 		Long: `Add up what people and the policy have carried forward or written off, by meter and by
 the month of the decision in UTC. The view weir.settlements has each decision.
 
-Carried usage may cost less on its new line, as among a larger plan's included units. Once that
-line is invoiced, a second table shows the money that you have forgone.`,
+Carried usage may cost less on the later invoice, for example if a larger plan includes it. Once
+that invoice is final, a second table shows the money that you have forgone.`,
 		Example: "  weir invoices settled --meter tokens --json",
 		On:      kit.FirstDatabase,
 		Run: func(ctx context.Context, a *kit.App) error {
@@ -56,7 +56,7 @@ func printProceeds(w kit.Text, proceeds []store.Proceeds) {
 	}
 	w.Say("")
 	w.Say("Carried usage that has been invoiced since:")
-	t := w.Table("MONTH", "LANE", "MODE", "METER", "WAS WORTH", "BILLED AS", "FORGONE", "IN")
+	t := w.Table("MONTH", "LANE", "MODE", "METER", "WAS WORTH", "BILLED AS", "FORGONE", "CURRENCY")
 	for _, p := range proceeds {
 		t.Row(p.Month, p.Lane, p.Mode, p.Meter, p.OwnCost, p.Billed, p.Forgone, p.Currency)
 	}

@@ -237,7 +237,7 @@ func (p *customerPage) Headline() string {
 	case agree == len(p.Bills):
 		return who + " was invoiced exactly what was used."
 	case p.Kind == "invoice":
-		return who + " has what weir has recorded, but weir hasn't confirmed it."
+		return who + " matches the recorded usage, but weir hasn't confirmed that it is right."
 	case slices.ContainsFunc(p.Bills, func(b *explain.Bill) bool { return b.NoInvoice != "" && !b.Free() }):
 		return who + " has usage that no invoice bills."
 	case slices.ContainsFunc(p.Bills, func(b *explain.Bill) bool { return b.Open }):

@@ -88,7 +88,7 @@ func (p *eventPage) Headline() string {
 	case e.Standing == event.Late:
 		return subject + " has missed invoice " + e.Invoice + "."
 	case e.Standing == event.Closing:
-		return subject + " is of an invoice that weir hasn't read yet."
+		return subject + " belongs to an invoice that weir hasn't read yet."
 	case e.Standing == event.Unbilled:
 		return subject + " isn't billed."
 	default:

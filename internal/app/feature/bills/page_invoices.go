@@ -53,17 +53,17 @@ func (c *site) invoices(r *http.Request) (_ *web.View, err error) {
 func (p *invoicesPage) Headline() string {
 	switch t := p.Total; {
 	case t.Differing() == 1:
-		return "1 invoice line differs from weir's number."
+		return "1 invoice line differs from the recorded usage."
 	case t.Differing() > 1:
-		return fmt.Sprintf("%s invoice lines differ from weir's numbers.", web.Number(t.Differing()))
+		return fmt.Sprintf("%s invoice lines differ from the recorded usage.", web.Number(t.Differing()))
 	case t.Unpriced > 0:
 		return "Some usage is on no invoice, since it has no subscription or no price."
 	case t.Settling > 0:
-		return "The policy is about to settle every difference that is open."
+		return "Relays are about to settle every open difference, as your settings allow."
 	case t.Settled > 0:
 		return "Every difference that weir has found is settled."
 	case t.Equal > 0:
-		return "Every line that was compared equals weir's number."
+		return "Every invoice line that was compared equals the recorded usage."
 	}
 	return "No invoice line was compared yet."
 }

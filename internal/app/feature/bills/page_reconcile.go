@@ -96,7 +96,8 @@ func (p *reconcilePage) Headline() string {
 	var differ []string
 	for _, d := range p.Drifts {
 		if d.Differs() {
-			differ = append(differ, d.Amount()+map[string]string{"provider": " more", "weir": " fewer", "unclear": " fewer, or won't tell"}[d.Side])
+			sides := map[string]string{"provider": " more", "weir": " fewer", "unclear": " fewer, or returns no sum"}
+			differ = append(differ, d.Amount()+sides[d.Side])
 		}
 	}
 	switch n := len(differ); {
@@ -109,7 +110,7 @@ func (p *reconcilePage) Headline() string {
 	case n > 2:
 		return fmt.Sprintf("%d hours differ from %s's sums.", n, p.Provider)
 	case p.Unclear > 0:
-		return p.Provider + "'s sums don't decide " + web.Plural(p.Unclear, "hour") + "."
+		return "weir can't tell whether " + p.Provider + " has the right usage for " + web.Plural(p.Unclear, "hour") + "."
 	case p.NotCompared != "":
 		return "Hours aren't being compared with " + p.Provider + "'s sums."
 	case p.Filtered:

@@ -151,7 +151,7 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 					continue
 				}
 			}
-			t.Row(f.Hour.Format("2006-01-02T15:04Z"), f.Customer, f.Meter, f.Formula,
+			t.Row(f.Hour, f.Customer, f.Meter, f.Formula,
 				f.Expected, f.Found, standing(f, provider),
 				explained(f.Status == reconcile.Differs && f.Side() == "provider", f.Why, f.Candidates))
 		}
@@ -160,15 +160,17 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			units.Plural(len(l.Comparisons), "hour"), units.Plural(l.Requests, "request"), units.Count(count[reconcile.Agrees]),
 			units.Count(count[reconcile.Differs]), units.Count(count[reconcile.Unclear]), units.Count(count[reconcile.InFlight]))
 		for customer, items := range sorted.Map(l.Dropped) {
-			w.Say("%s has never had the customer %s, and has dropped its events. Rejected %s: weir queue says how to "+
-				"send them to the right customer.", provider, customer, units.Plural(items, "item"))
+			w.Say("%s has never had the customer %s, so it has dropped that customer's events. weir has marked %s as "+
+				"rejected. Run weir queue to see how to send the usage to the right customer.",
+				provider, customer, units.Plural(items, "item"))
 		}
 		open := slices.DeleteFunc(slices.Clone(l.Comparisons), func(f reconcile.Comparison) bool { return l.Dropped[f.Customer] > 0 })
 		for _, advice := range driftAdvice(open) {
 			w.Say("%s", advice)
 		}
 		if n := count[reconcile.Forgotten]; n > 0 {
-			w.Say("%s can't be compared any more: see docs/operate/retention.md.", units.Plural(n, "hour"))
+			w.Say("%s can't be compared any more, since weir may have removed old items: see docs/operate/retention.md.",
+				units.Plural(n, "hour"))
 		}
 		// A meter that can't be compared is a finding if it was asked for by name.
 		differ += count[reconcile.Differs] + count[reconcile.Unclear] + min(l.Incomparable[r.Meter], 1)
@@ -178,7 +180,7 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			w.Say("Meter %s can't be compared: %s has no such meter, or doesn't take the sum, count or last value of its events.", meter, provider)
 		}
 		if skipped > 0 {
-			w.Say("Skipped %s: raise --max-requests.", units.Plural(skipped, "request"))
+			w.Say("Some hours weren't compared, since that takes %s more: raise --max-requests.", units.Plural(skipped, "request"))
 		}
 		switch {
 		case r.apply:

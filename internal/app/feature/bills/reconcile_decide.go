@@ -58,7 +58,8 @@ func (r *reconciliation) reportRejected(ctx context.Context, a *kit.App) (bool, 
 	}
 	a.Action.Show(r.missing) // a script confirms this as it does any preview
 	a.Result(&admin.Preview{Token: a.Action.Token, Action: admin.Missing.Name, Items: []admin.Result{}}).
-		Say("Nothing to do: these items are rejected already, since their customer is unknown. See weir queue.")
+		Say("These items are rejected already, since the provider doesn't know their customer. " +
+			"Run weir queue to see how to bill them.")
 	return true, nil
 }
 
@@ -106,7 +107,7 @@ func undo(ctx context.Context, a *kit.App, number int64) error {
 	} else if err == nil {
 		w := a.Result(undone{Acknowledgement: number, Hour: &k, Token: act.Token})
 		w.Say("%s: acknowledged by %s: %s", entry.Selection, k.Actor, k.Reason)
-		a.Offer(w, "Would take that back, so that the hour differs again. Nothing was changed. To do exactly this:")
+		a.Offer(w, "Would take the acknowledgement back, so that the hour differs again. Nothing was changed. To do exactly this:")
 	}
 	return err
 }

@@ -29,7 +29,7 @@ covers all lanes, even those that are no longer configured. It doesn't ask a pro
 					printDrifts(a, w, n.Drifts)
 					printFailures(w, n.Failures)
 					if len(n.Drifts)+len(n.Failures) == 0 {
-						w.Say("Nothing is recorded.")
+						w.Say("No difference or failure is recorded.")
 					}
 					if n.More {
 						w.Say("There are more: raise --limit, or add --lane.")
@@ -65,12 +65,12 @@ func printDrifts(a *kit.App, w kit.Text, drifts []reconcile.Drift) {
 		if a.Settings.Lanes[lane] == nil {
 			lane, gone = lane+" *", true
 		}
-		t.Row(lane, d.Hour.Format("2006-01-02T15:04Z"), d.Customer, d.Meter, d.Expected, d.Found, state,
+		t.Row(lane, d.Hour, d.Customer, d.Meter, d.Expected, d.Found, state,
 			explained(d.Side == "provider", d.Why, d.Candidates))
 	}
 	t.Print()
 	if gone {
-		w.Say("* not in this configuration, so its hours are no longer compared")
+		w.Say("* this lane isn't in the configuration, so its hours are no longer compared")
 	}
 	w.Say("")
 }
@@ -82,7 +82,7 @@ func printFailures(w kit.Text, failures []reconcile.ReportedItem) {
 		if f.Item != nil {
 			what = fmt.Sprintf("item %d (%s)", *f.Item, *f.State)
 		}
-		t.Row(f.Exporter, f.ReportedAt.UTC().Format("2006-01-02T15:04Z"), f.Event, what, f.Detail)
+		t.Row(f.Exporter, f.ReportedAt, f.Event, what, f.Detail)
 	}
 	t.PrintBetween("", "\n")
 }
@@ -94,7 +94,7 @@ func explained(surplus bool, why string, candidates []reconcile.Candidate) strin
 	case why != "":
 		return why
 	case len(candidates) == 0 && surplus:
-		return "no item of weir's: somebody else may report usage here"
+		return "no item explains it: somebody else may report usage to this meter"
 	}
 	var names []string
 	for _, c := range candidates {

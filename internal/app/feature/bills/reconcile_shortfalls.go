@@ -90,7 +90,7 @@ func billHours(ctx context.Context, a *kit.App, hours []reconcile.Shortfall) (fa
 		entry.Moved = map[machine.State]int{"billed": billed}
 		return nil
 	})
-	return errors.Join(failure, fetch.Wrap("the hours are billed, but the audit log lacks that", err))
+	return errors.Join(failure, fetch.Wrap("the hours are billed, but that couldn't be written to the audit log", err))
 }
 
 func (s *shortfalls) print(a *kit.App, provider string) {
@@ -101,7 +101,7 @@ func (s *shortfalls) print(a *kit.App, provider string) {
 		if h.Obstacle != "" {
 			toBill = "nothing, since " + h.Obstacle
 		}
-		t.Row(h.Lane, h.Hour.Format(periodBound), h.Customer, h.Meter, h.Expected, h.Found, toBill)
+		t.Row(h.Lane, h.Hour, h.Customer, h.Meter, h.Expected, h.Found, toBill)
 	}
 	t.PrintBetween("", "\n")
 	if s.More {
@@ -111,10 +111,13 @@ func (s *shortfalls) print(a *kit.App, provider string) {
 	case hours == 0:
 		w.Say("Nothing to bill. This covers only hours that a relay or weir reconcile --apply has found to differ.")
 	case s.Done:
-		w.Say("Relays now send what %s lacks of %s.", provider, units.Plural(hours, "hour"))
+		w.Say("Relays now send the usage that %s lacks in %s.", provider, units.Plural(hours, "hour"))
 	default:
-		w.Say("Each amount is dated in its hour. If that hour's invoice is final, the amount becomes late usage: see weir invoices late.")
-		w.Say("This can't be undone. It bills too much if %s still counts the events, or if somebody has cancelled them on purpose.", provider)
-		a.Offer(w, "Would bill what %s lacks of %s. Nothing was changed. To do exactly this:", provider, units.Plural(hours, "hour"))
+		w.Say("Each amount is sent with a time in its own hour. If that hour's invoice is final, the amount becomes late " +
+			"usage: see weir invoices late.")
+		w.Say("This can't be undone. The customer pays too much if %s counts the missing events later, or if somebody has "+
+			"cancelled them on purpose.", provider)
+		a.Offer(w, "Would bill the usage that %s lacks in %s. Nothing was changed. To do exactly this:",
+			provider, units.Plural(hours, "hour"))
 	}
 }

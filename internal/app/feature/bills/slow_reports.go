@@ -9,6 +9,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/explain"
 	"github.com/weir-relay/weir/internal/app/web"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // A report takes as long as its customer has items that aren't packed, which can be minutes. So the console first tries
@@ -86,8 +87,8 @@ func (c *site) startReport(name string, q explain.Query) *web.Job {
 			return nil, err
 		}
 		report.Notes = append(report.Notes, fmt.Sprintf(
-			"These figures are as of %s UTC, since they took a while to read. Later changes may be missing.",
-			j.Began.UTC().Format("2 Jan 15:04:05")))
+			"These figures are as of %s, since they took a while to read. Later changes may be missing.",
+			units.Time(j.Began)))
 		return report, nil
 	})
 	return j
