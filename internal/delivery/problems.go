@@ -19,9 +19,9 @@ var (
 	DeadRelay = problem.Relays.Declare(kind{Code: "stopped.one_relay", Severity: ticket,
 		Title: "One of the relays is gone"})
 	Muted = problem.Declare(kind{Code: "trouble.privileges", Severity: page,
-		Title: "The relays have lost privileges"})
+		Title: "The relays have lost database privileges"})
 	OnACopy = problem.Declare(kind{Code: "trouble.copy", Severity: page,
-		Title: "A relay sends nothing from a copy"})
+		Title: "The database is a copy, so nothing is sent"})
 	CountingFails = problem.Declare(kind{Code: "trouble.counting", Severity: page,
 		Title: "A relay can't count usage"})
 	OldSnapshot = problem.Declare(kind{Code: "snapshot.old", Severity: note,
@@ -29,7 +29,7 @@ var (
 	SentElsewhere = problem.Copies.Declare(kind{Code: "copy.identities", Severity: page,
 		Title: "Another database sends the same items"})
 	Unnamed = problem.Copies.Declare(kind{Code: "copy.unnamed", Severity: warning,
-		Title: "A database that bills has no name"})
+		Title: "A database that bills has no home setting"})
 )
 
 // The steps of a relay's work. A step that has only just begun to fail is a warning.
@@ -41,13 +41,13 @@ var (
 	HomeFails = problem.Declare(kind{Code: "trouble.home", Severity: page,
 		Title: "A relay can't identify the database"})
 	SettleFails = problem.Declare(kind{Code: "trouble.settle", Severity: page,
-		Title: "Outcomes can't be recorded"})
+		Title: "The results of sends can't be saved"})
 	ClaimFails = problem.Declare(kind{Code: "trouble.claim", Severity: page,
 		Title: "New items can't be claimed"})
 	SweepFails = problem.Declare(kind{Code: "trouble.sweep", Severity: page,
 		Title: "The search for due items fails"})
 	DueFails = problem.Declare(kind{Code: "trouble.due", Severity: page,
-		Title: "Claims pass over due items"})
+		Title: "Relays skip items that are due"})
 	StageFails = problem.Declare(kind{Code: "trouble.stage", Severity: page,
 		Title: "Your application can't enqueue items"})
 	PlaceFails = problem.Declare(kind{Code: "trouble.place", Severity: page,
@@ -65,7 +65,7 @@ var (
 	PresenceFails = problem.Declare(kind{Code: "trouble.relays", Severity: ticket,
 		Title: "A relay can't report to the others"})
 	AttendFails = problem.Declare(kind{Code: "trouble.attend", Severity: ticket,
-		Title: "A relay can't record that it works here"})
+		Title: "A relay can't save its heartbeat"})
 )
 
 // StepFails returns the kind of a relay.Step.
@@ -74,7 +74,7 @@ func StepFails(step string) *problem.Kind { return problem.Lookup("trouble." + s
 // Lanes. A wait pages once an event has waited for five minutes, and is milder until then.
 var (
 	Unserved = problem.Items.Declare(kind{Code: "unserved.lane", Severity: page,
-		Title: "No relay has a lane"})
+		Title: "Items wait in a lane that no relay runs"})
 	Halted = problem.Declare(kind{Code: "halted.lane", Severity: page,
 		Title: "An item blocks a lane"})
 	CantSend = problem.Declare(kind{Code: "delayed.cant_send", Severity: page,
@@ -82,41 +82,41 @@ var (
 	Paused = problem.Controls.Declare(kind{Code: "paused.operator", Severity: note, Until: "you resume it",
 		Title: "A person has paused a lane", Answers: []*problem.Answer{Resume}})
 	PausedTooLong = problem.Controls.Declare(kind{Code: "paused.deadline", Severity: page,
-		Title: "A pause must end soon", Answers: []*problem.Answer{Resume}})
+		Title: "A paused lane must be resumed soon", Answers: []*problem.Answer{Resume}})
 	Behind = problem.Declare(kind{Code: "delayed.behind", Severity: page,
 		Title: "A lane is behind"})
 	Failing = problem.Declare(kind{Code: "delayed.failing", Severity: page,
-		Title: "Sends fail for some keys"})
+		Title: "Sends fail for some customers or ordering keys"})
 	Unanswered = problem.Declare(kind{Code: "delayed.unanswered", Severity: page,
-		Title: "No call is answered"})
+		Title: "The destination doesn't answer"})
 	MayHaveDied = problem.Declare(kind{Code: "delayed.no_relay", Severity: page,
 		Title: "A lane's relay may have died"})
 	Doubled = problem.Declare(kind{Code: "delayed.doubled", Severity: note,
-		Title: "A lane holds a customer's usage"})
+		Title: "Usage is held back to avoid double billing"})
 	Stalled = problem.Declare(kind{Code: "progress.stalled", Severity: page,
 		Title: "A lane makes no progress"})
 	OldItemsWait = problem.Declare(kind{Code: "trouble.lane", Severity: ticket,
 		Title: "A relay says that a lane's items wait"})
 	OtherDestination = problem.Declare(kind{Code: "trouble.destination", Severity: page,
-		Title: "A relay has another destination"})
+		Title: "Relays disagree on a lane's destination"})
 	StaleOutcomes = problem.Declare(kind{Code: "stale.outcomes", Severity: warning,
-		Title: "Outcomes came after their lease", Worsens: "a ticket if that goes on"})
+		Title: "Sends finished after their lease had expired", Worsens: "a ticket if that goes on"})
 )
 
 // Items.
 var (
 	Queued = problem.Queue.Declare(kind{Code: "reason.items", Severity: ticket, Money: true, Answers: []*problem.Answer{ChangeCustomer},
-		Title: "Items wait for a person"})
+		Title: "Items wait for your decision"})
 	AlsoQueued = problem.Queue.Declare(kind{Code: "queue.items", Severity: ticket, Money: true, Answers: []*problem.Answer{ChangeCustomer},
-		Title: "More items wait for a person"})
+		Title: "More items wait for your decision"})
 	Unstaged = problem.Audits.Declare(kind{Code: "lost.unstaged", Severity: page,
-		Title: "Rows of the outbox have no state"})
+		Title: "Rows of the outbox have no delivery state"})
 	Orphaned = problem.Audits.Declare(kind{Code: "lost.orphaned", Severity: page,
-		Title: "Items were deleted"})
+		Title: "Items were deleted from the outbox"})
 	Unplaced = problem.Audits.Declare(kind{Code: "lost.usage", Severity: ticket,
-		Title: "Raw usage differs from its windows"})
+		Title: "Raw usage differs from weir's sums of it"})
 	CountsDrift = problem.Audits.Declare(kind{Code: "counts.drift", Severity: ticket,
-		Title: "The counts of states were wrong"})
+		Title: "The counts of items by state were wrong"})
 	Resent = problem.Bills.Declare(kind{Code: "twice.resent", Severity: ticket,
 		Title: "Items may be billed twice"})
 	Unverified = problem.Gaps.Declare(kind{Code: "gap.unverified", Severity: note,
@@ -132,7 +132,7 @@ var (
 	SlotAtRisk = problem.Slots.Declare(kind{Code: "slot.at_risk", Severity: ticket,
 		Title: "The slot is lost, or keeps much WAL"})
 	SlotBehind = problem.Slots.Declare(kind{Code: "slot.behind", Severity: ticket,
-		Title: "The stream is 15 minutes behind"})
+		Title: "The relay is 15 minutes behind the WAL"})
 	SlotUnsaved = problem.Slots.Declare(kind{Code: "slot.unsaved", Severity: ticket,
 		Title: "The WAL position isn't saved"})
 	SlotUnused = problem.Slots.Declare(kind{Code: "slot.unused", Severity: ticket,

@@ -26,7 +26,8 @@ func Sources(db fetch.Writer) []problem.Source {
 		return err
 	}
 	refused := func(ctx context.Context, cases *problem.Found) error {
-		const fix = "correct or drop the constraint or trigger; the relay tries again by itself, and a command has to be run again"
+		const fix = "correct or drop the constraint or trigger. The relay then tries again by itself. " +
+			"If one of your commands failed on this item, run it again"
 		texts, err := stuckrows.Refused(ctx, db)
 		for _, text := range texts {
 			cases.Add(RowRefused, fix, "%s", text)

@@ -41,8 +41,8 @@ func (f *Flow) noteEnqueuedAgain(all []problem.Case) {
 		if !p.Is(delivery.SentElsewhere) {
 			continue
 		}
-		p.Fix = "If these are lost rows that you have enqueued again without their original time, the former primary has " +
-			"sent them, and only that first content counts. Otherwise: " + p.Fix
+		p.Fix = "These may be rows that the failover lost, and that you enqueued again without their original time. If so, " +
+			"the former primary had already sent them, and the destination keeps that first version. Otherwise: " + p.Fix
 		if f.types.onlyMessages(p.Lane) {
 			p.Set(problem.Ticket)
 		}

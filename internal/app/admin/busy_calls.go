@@ -52,8 +52,8 @@ func (l *Lane) adviseOnBusyCalls(age time.Duration) {
 		return
 	}
 	factor := max(2, spareCalls*deref(l.Committed) / *l.Sent)
-	advice := fmt.Sprintf("All its calls are in use, %d in each relay, and they send %.0f items a second. If the destination "+
-		"can take more at once, set `lanes.%s.%s.concurrency` to %.0f.",
+	advice := fmt.Sprintf("The lane is at its limit of %d concurrent calls per relay, and sends %.0f items a second. "+
+		"If the destination can take more calls at once, set `lanes.%s.%s.concurrency` to %.0f.",
 		calls, *l.Sent, l.Lane, l.Settings.Type, math.Ceil(factor*float64(calls)))
 	l.advise(advice, problem.Note, age)
 }

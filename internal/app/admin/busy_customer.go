@@ -64,18 +64,19 @@ func (l *Lane) adviseOnBusyCustomer(age time.Duration) {
 	if age < busyCustomerAfter || l.AwaitsSums || !l.waitsForBusyCustomer() && l.streamFailure() == "" {
 		return
 	}
-	advice := fmt.Sprintf("It sends only %.0f items a second, probably because Stripe takes one call at a time for each "+
-		"customer and meter. Record raw usage, which weir adds up before it sends. Or let the items take Stripe's stream: "+
-		"by default, only positive integers for a sum or a count do, with a live key, and while weir reads the error reports.", deref(l.Sent))
+	advice := fmt.Sprintf("The lane sends only %.0f items a second, probably because Stripe takes one call at a time for "+
+		"each customer and meter. To send faster, record the events as raw usage, which weir adds up before sending. "+
+		"Or let the items take Stripe's stream, its high-volume endpoint: docs/destinations/stripe.md has the conditions.",
+		deref(l.Sent))
 	severity := problem.Note
 	if failure := l.streamFailure(); failure != "" {
-		wait := "Its items wait for single calls, since Stripe's meter event stream takes none"
+		wait := "Items wait for single calls, which are slow, because calls to Stripe's meter event stream fail"
 		if l.Streamed {
-			wait = "Items that have gone to Stripe's meter event stream must be repeated there, since a single call could " +
-				"bill them twice, and the stream takes none"
+			wait = "Items that were tried on Stripe's meter event stream must be repeated there, or they could be billed " +
+				"twice. They wait, because calls to that stream fail"
 		}
-		advice = wait + " (`" + failure + "`). Give the lane a key that may use the stream and read events, and let the " +
-			"relays reach the stream's host. They then go on by themselves."
+		advice = wait + " (`" + failure + "`). Check that the lane's API key may use the stream and read events, and that " +
+			"the relays can reach the stream's host. Sending then resumes by itself."
 		hasBacklog := float64(deref(l.Waiting)) > busyCustomerBacklog*max(deref(l.Sent), 1)
 		if age >= streamFailsAfter && (hasBacklog || l.Streamed) {
 			severity = problem.Warning

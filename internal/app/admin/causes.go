@@ -83,7 +83,7 @@ func (c *causes) check(ctx context.Context, r *machine.Record) string {
 		c.stays.add(p.Detail)
 	case blind != "":
 		if r.Code() == maybeSentBefore {
-			blind = "only you can tell whether a row is a new event"
+			blind = "only you can tell whether the outbox table's row is a new event, or one that was already sent"
 		}
 		c.unknown.add(blind)
 	}
@@ -125,7 +125,8 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 	if l := c.lane(r.Exporter); l != nil {
 		return lookUp(ctx, l, r)
 	}
-	blind = fmt.Sprintf("in a lane of type %s, only sending shows whether %s is mended; weir doctor checks the lane", settings.Type, code)
+	blind = fmt.Sprintf("in a lane of type %s, weir can't tell before sending whether the cause (%s) is fixed. "+
+		"To check the lane, run weir doctor", settings.Type, code)
 	routed, isRouted := settings.Settings.(interface{ Allows(kind string) bool })
 	switch {
 	case c.db.Settings.Promises(r.Exporter).Lookups:
@@ -154,7 +155,7 @@ func lookUp(ctx context.Context, l lanes.Lookup, r *machine.Record) (p *payload.
 	case place == inCustomer && ev.Cancel == nil:
 		return l.Customer(ctx, ev.Customer)
 	}
-	return nil, "weir can't check " + r.Code()
+	return nil, "weir can't check before sending whether the cause (" + r.Code() + ") is fixed"
 }
 
 func (c *causes) answer() Answer {
@@ -171,7 +172,7 @@ func (c *causes) answer() Answer {
 	}
 	yes := "Yes, if the relays run with the same settings as this preview."
 	if len(c.lanes) > 0 {
-		yes += " They see a changed meter within a minute."
+		yes += " If you have just changed a meter, relays notice that within a minute."
 	}
 	return Answer{question, yes, false}
 }

@@ -16,7 +16,7 @@ func (db *Database) Comparisons(ctx context.Context) ([]follow.Comparison, error
 
 // tableGaps returns the followed tables that aren't compared with their usage.
 func (db *Database) tableGaps(ctx context.Context) []Gap {
-	const unknown = "Whether your tables agree with the recorded usage: "
+	const unknown = "weir doesn't know whether your followed tables agree with the recorded usage, because "
 	if len(db.Settings.Usage.Tables) > 0 && !db.Settings.Usage.Comparison.Enabled {
 		return []Gap{{Link: Recorded, Text: unknown + "the comparison is off (`usage.comparison.enabled`)."}}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
 )
@@ -38,24 +39,24 @@ func (d *datedAhead) add(r *machine.Record) {
 // refine returns the reason with the advice to requeue, if that helps any of the items.
 func (d *datedAhead) refine(r Reason) Reason {
 	const unless = "unless it was billed in another way"
-	next := d.next.Format(time.RFC3339)
+	next := units.Time(d.next)
 	switch {
 	case d.due && d.next.IsZero():
-		r.Words = "It was dated too far ahead, and its time has come"
+		r.Words = "The usage was dated too far ahead for the provider, but that date has now passed"
 		r.Mend = "Send it with weir requeue, " + unless
 	case d.due:
-		r.Words = "It was dated too far ahead"
-		r.Mend = "Send the usage whose time has come with weir requeue, " + unless +
-			". Later usage returns to the queue: repeat the command from " + next + " on"
+		r.Words = "The usage was dated too far ahead for the provider"
+		r.Mend = "Send the usage whose date has passed with weir requeue, " + unless +
+			". Usage that is still dated in the future is quarantined again, so repeat the command after " + next
 	case !d.next.IsZero():
-		r.Words = "It is dated too far ahead"
-		r.Mend = "If its time is right, send it with weir requeue from " + next + " on, " + unless
+		r.Words = "The usage is dated too far ahead for the provider"
+		r.Mend = "If the date is right, wait until " + next + ". Then send the usage with weir requeue, " + unless
 	default:
 		return r
 	}
 	if d.tooOld {
-		r.Words += ", or is too old for the provider"
-		r.Mend += ". Usage that is too old returns to the queue, and weir show says what to do about it"
+		r.Words += ". Some of the items are too old for the provider instead"
+		r.Mend += ". Items that are too old are quarantined again, and weir show says what to do about each"
 	}
 	r.advise(Requeue, r.Mend, answer{act: "requeue"}, answer{"replace", changeTime, "or correct its time"})
 	return r

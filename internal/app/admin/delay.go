@@ -87,9 +87,17 @@ func (p progress) cause() string {
 	return p.longest.Code + ": " + strings.ReplaceAll(p.longest.Detail, "`", "'")
 }
 
+// failingKeys names the keys whose sends fail, as in "2 customers".
+func (p progress) failingKeys() string {
+	if p.provider == anyDestination {
+		return units.Plural(p.failing, "ordering key")
+	}
+	return units.Plural(p.failing, "customer")
+}
+
 // mayHaveDied is the delay of a lane whose relays have left the log without a word.
 func (l *Lane) mayHaveDied() *Delay {
-	p := delivery.MayHaveDied.New("It has stopped reading the WAL, and hasn't said why. Check that `weir run` runs.",
+	p := delivery.MayHaveDied.New("The relay has stopped reading the WAL without a shutdown. Check that `weir run` is running.",
 		"The relay of lane `%s` may have died. %s.", l.Lane, openItems(l, "waits", "wait")).In(l.Lane)
 	p.Item = l.First
 	p.By = l.Closes
@@ -108,28 +116,32 @@ func (p progress) delay(now time.Time) *Delay {
 	d.By = p.Closes
 	if p.failing > 0 {
 		d.Code = delivery.Failing.Code
-		d.Brief = "failing for " + units.Plural(p.failing, "key")
-		d.Fix = fmt.Sprintf("Sends are %s, longest for `%s` (`%s`). weir keeps trying.", d.Brief, p.longest.Key, p.cause())
+		d.Brief = "failing for " + p.failingKeys()
+		d.Fix = fmt.Sprintf("Sends are %s. Those for `%s` have failed longest, with `%s`. weir keeps trying.",
+			d.Brief, p.longest.Key, p.cause())
+		if p.failing == 1 {
+			d.Fix = fmt.Sprintf("Sends are %s, `%s`, with `%s`. weir keeps trying.", d.Brief, p.longest.Key, p.cause())
+		}
 	}
 	known := reasons[p.longest.Code]
 	switch {
 	case known.place == inBroker && min(age, now.Sub(p.longest.Since)) > outageAfter: // it won't pass by itself
 		d.Text = fmt.Sprintf("Items of lane `%s` wait, since their sends fail with `%s`.", p.Lane, p.cause())
-		d.Fix = known.Mend + ". They then go on by themselves."
+		d.Fix = known.Mend + ". The items are then sent automatically."
 	case p.failing > 1 && min(now.Sub(p.longest.Since), now.Sub(p.success)) > outageAfter:
-		d.Brief, d.Text = "every send fails", fmt.Sprintf("Lane `%s` gets nothing through.", p.Lane)
+		d.Brief, d.Text = "every send fails", fmt.Sprintf("Every send in lane `%s` fails.", p.Lane)
 		if p.sentSince(p.newest) {
-			d.Brief = "failing for " + units.Plural(p.failing, "key")
-			d.Text = fmt.Sprintf("Lane `%s` keeps %s, although it has sent other items meanwhile.", p.Lane, d.Brief)
+			d.Brief = "failing for " + p.failingKeys()
+			d.Text = fmt.Sprintf("Sends in lane `%s` keep %s, while other items have been delivered.", p.Lane, d.Brief)
 		}
 		d.Fix += " " + whereToLook(p.provider, p.cause())
 	case p.Doubled && p.failing == 0 && !p.hangs(): // while a person can help, that has a problem of its own
 		d.Code = delivery.Doubled.Code
 		d.passes()
 		d.Brief = "holds a customer's usage"
-		d.Text = fmt.Sprintf("Lane `%s` holds usage that two subscriptions or prices would each bill.", p.Lane)
-		d.Fix = "Once only one is left, relays send it by themselves within half an hour. If a period or a contract " +
-			"has just ended, they first wait until its draft invoice can't take it."
+		d.Text = fmt.Sprintf("Lane `%s` holds back a customer's usage, because two subscriptions or prices would each bill it.", p.Lane)
+		d.Fix = "When only one of the two is left, relays send the usage within half an hour. If a billing period or " +
+			"contract has just ended, they first wait until the usage can no longer land on its draft invoice."
 	case p.hangs():
 		d.Code = delivery.Unanswered.Code
 		d.Since = &p.unanswered
@@ -144,9 +156,9 @@ func (p progress) delay(now time.Time) *Delay {
 		return nil
 	case age <= behindAfter:
 		d.passes()
-		d.Text = fmt.Sprintf("Items of lane `%s` fail, and are tried again.", p.Lane)
+		d.Text = fmt.Sprintf("Some items of lane `%s` have failed to send, and weir is retrying them.", p.Lane)
 	case p.failing == 0 && p.catchUp > 0:
-		d.Fix = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + ". " + d.Fix
+		d.Fix = "At the present rate, the backlog takes about " + units.Age(p.catchUp) + " to clear. " + d.Fix
 	}
 	return d
 }

@@ -18,11 +18,11 @@ func TestItemsThatWaitNeedAPerson(t *testing.T) {
 		standstill                      string
 	}{
 		"flows":              {age: time.Second},
-		"a hiccup":           {age: time.Second, keys: 4, standstill: "failing for 4 keys"},
-		"some fail":          {age: 2 * time.Minute, keys: 4, othersPass: true, standstill: "failing for 4 keys"},
+		"a hiccup":           {age: time.Second, keys: 4, standstill: "failing for 4 ordering keys"},
+		"some fail":          {age: 2 * time.Minute, keys: 4, othersPass: true, standstill: "failing for 4 ordering keys"},
 		"all fail":           {age: 2 * time.Minute, keys: 4, needs: true, standstill: "every send fails"},
-		"only they are left": {age: 3 * time.Minute, idle: 2 * time.Minute, keys: 4, othersPass: true, needs: true, standstill: "failing for 4 keys"},
-		"one is stuck":       {age: 6 * time.Minute, keys: 1, othersPass: true, needs: true, standstill: "failing for 1 key"},
+		"only they are left": {age: 3 * time.Minute, idle: 2 * time.Minute, keys: 4, othersPass: true, needs: true, standstill: "failing for 4 ordering keys"},
+		"one is stuck":       {age: 6 * time.Minute, keys: 1, othersPass: true, needs: true, standstill: "failing for 1 ordering key"},
 		"old":                {age: 6 * time.Minute, needs: true, standstill: "behind"},
 		"killed":             {age: time.Second, gone: true, needs: true, standstill: "its relay may have died"},
 		"an outage":          {age: 6 * time.Minute, paused: true, needs: true, standstill: "can't send: unreachable"},

@@ -339,7 +339,7 @@ func (l *Lane) briefCause() string {
 		return "sends fail with " + code
 	}
 	if l.keyHidesAccount() {
-		return l.Provider() + " doesn't say whose the new key is"
+		return l.Provider() + " doesn't say which account the new API key belongs to"
 	}
 	if answer := monitor.Answer(l.lastCall().Cause); answer != "" && l.Paused.Paused == schedule.Unreachable {
 		return l.Provider() + " answers with " + answer
@@ -369,7 +369,7 @@ func (l *Lane) Mend() string {
 	case code != "":
 		return "Give the lane's user access at the destination, or put valid credentials into the lane's settings"
 	}
-	return "Put a valid key into the lane's key file, or into its settings and restart the relays"
+	return "Put a valid key into the lane's key file. If the API key is in the settings instead, change it there and restart the relays"
 }
 
 // WhereToLook says where to look for the cause, if a lane that mends itself can't send for long.

@@ -44,7 +44,8 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices invoice.Lanes, settings *config
 	s = cmp.Or(s, &monitor.Safety{})
 	counts := slices.ContainsFunc(f.Relays, func(r monitor.Relay) bool { return r.Report != nil && r.Report.Usage != nil })
 	if (counts || len(settings.Usage.Meters) > 0) && !s.UsageAudited {
-		gaps = append(gaps, Gap{Link: Aggregated, Text: "No relay has compared raw usage with its windows in the last 26 hours."})
+		gaps = append(gaps, Gap{Link: Aggregated,
+			Text: "In the last 26 hours, no relay has checked that the raw usage matches the sums (windows) made from it."})
 	}
 	if s.Audited == nil {
 		gaps = append(gaps, Gap{Link: Sent, Text: "No relay has audited the items in the last 26 hours."})
@@ -61,12 +62,12 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices invoice.Lanes, settings *config
 		}
 		switch {
 		case biller == "" && s.Accepted != nil:
-			add("What the destination of lane `%s` has counted: weir reads only Stripe's sums and Metronome's.")
+			add("weir can't check what the destination of lane `%s` has counted: it can read only Stripe's and Metronome's sums.")
 		case biller == "":
 		case verifying == nil:
-			add("What " + biller + " has counted in lane `%s`: reconciling is off (`reconcile.enabled`).")
+			add("weir doesn't check what " + biller + " has counted in lane `%s`, because reconciling is off (`reconcile.enabled`).")
 		case verifying.Error != "":
-			add("What " + biller + " has counted in lane `%s`: its sums can't be compared.")
+			add("weir can't check what " + biller + " has counted in lane `%s`, because the comparison of their sums fails.")
 		}
 		if text := invoices.Gap(name, f.Now); text != "" && biller != "" {
 			invoiced = append(invoiced, Gap{Link: Invoiced, Lane: name, Text: text})

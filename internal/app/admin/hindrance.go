@@ -37,7 +37,8 @@ func (db *Database) next(ctx context.Context, it *Item, fate Fate) (lines []stri
 		lines = append(warning, lines...)
 	}
 	if err != nil {
-		lines = append(lines, "That may not be all, since its lane couldn't be read: "+sanitize.Detail(err.Error()))
+		lines = append(lines, "This advice may be incomplete, because weir couldn't read the state of the item's lane: "+
+			sanitize.Detail(err.Error()))
 	}
 	return lines
 }
@@ -54,7 +55,9 @@ func (db *Database) hindrance(ctx context.Context, it *Item) ([]string, error) {
 	}
 	lines := f.laneStop(l)
 	earlier, err := db.earlierItemOf(ctx, it.Record, l)
-	err = cmp.Or(err, f.BacklogErr)
+	if err == nil {
+		err = f.BacklogErr
+	}
 	if earlier != nil {
 		it.WaitsFor = earlier.ID
 		return append(lines, earlier.advice()...), err
@@ -64,7 +67,8 @@ func (db *Database) hindrance(ctx context.Context, it *Item) ([]string, error) {
 	}
 	switch {
 	case it.LeaseExpired():
-		const expired = "Its lease has expired: its relay died or hangs. It may have arrived. The next relay of its lane takes it over."
+		const expired = "The relay that was sending this item died or hangs, and its lease has expired. " +
+			"The item may have arrived. The next relay that runs the lane takes it over."
 		return append([]string{expired}, lines...), err
 	case lines == nil:
 		return nil, err
@@ -77,11 +81,13 @@ func (f *Flow) laneStop(l *Lane) []string {
 	name := sanitize.Line(l.Lane)
 	switch {
 	case f.mutedRole != "":
-		return []string{"The relays have lost privileges.", command("lists what is missing", "doctor")}
+		return []string{"The relays' database role has lost privileges.", command("lists what is missing", "doctor")}
 	case !f.Runs():
-		return []string{"No relay runs. Start one that has the lane " + name + ", and the relay will send it.", command("lists the relays", "status")}
+		return []string{"No relay runs. Start one that has the lane " + name + ", and it will send this item.",
+			command("lists the relays", "status")}
 	case !l.Runs():
-		return []string{"No relay runs its lane, " + name + ". Configure that lane, or correct the producer's exporter."}
+		return []string{"No relay runs its lane, " + name + ". Configure that lane. If the name is wrong, " +
+			"correct the exporter column that your application writes."}
 	case l.Paused != nil:
 		return []string{sanitize.Line("Its lane can't send, because " + l.Cause() + "."), command("says what to do", "status")}
 	}
@@ -120,11 +126,11 @@ func (db *Database) disputed(ctx context.Context, r *machine.Record) ([]string, 
 		if !d.Differs() || d.Mode != r.Mode {
 			continue
 		}
-		says := fmt.Sprintf("has %s %s in its customer's hour, and weir has sent %s.", d.Found, d.Meter, d.Expected)
+		says := fmt.Sprintf("it has counted %s %s for this customer in that hour, while weir has sent %s.", d.Found, d.Meter, d.Expected)
 		if d.Refused() {
-			says = "may have dropped it since: it gives no sum for its customer's hour (" + d.Why + ")."
+			says = "may have dropped it since. The provider gives no sum for this customer in that hour (" + d.Why + ")."
 		}
-		return []string{sanitize.Line("The provider accepted it, but " + says), command("shows the hour", "reconcile list")}, nil
+		return []string{sanitize.Line("The provider accepted the item, but " + says), command("shows the hour", "reconcile list")}, nil
 	}
 	return nil, err
 }

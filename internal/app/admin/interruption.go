@@ -76,7 +76,7 @@ func (f *Flow) relayInterruptions() (all []interruption) {
 	if !f.Runs() {
 		i := interruption{why: "no relay runs"}
 		if f.mutedRole != "" {
-			i.why = "the relays have lost their privileges"
+			i.why = "the relays have lost their database privileges"
 		}
 		if f.Last != nil {
 			i.since = f.Last.At
@@ -105,7 +105,7 @@ func (f *Flow) relayInterruptions() (all []interruption) {
 // reportedInterruption returns what keeps one relay from working.
 func reportedInterruption(r monitor.Report, now time.Time) (interruption, bool) {
 	if r.Away != "" {
-		return interruption{why: "weir sends nothing from a copy of the database"}, true
+		return interruption{why: "this database seems to be a copy, so weir sends nothing from it"}, true
 	}
 	for _, t := range r.Troubles {
 		if !t.Blocks() || !t.Lasts(now) {
@@ -118,7 +118,7 @@ func reportedInterruption(r monitor.Report, now time.Time) (interruption, bool) 
 		return i, true
 	}
 	if r.Usage != nil && r.Usage.Error != "" {
-		return interruption{since: r.Usage.CountedAt, why: "counting fails"}, true
+		return interruption{since: r.Usage.CountedAt, why: "weir fails to add up raw usage"}, true
 	}
 	return interruption{}, false
 }
@@ -146,7 +146,7 @@ func (f *Flow) laneInterruption(l *Lane) (interruption, bool) {
 		stop.since = l.PausedBy.Since
 		stop.why = l.PausedBy.Actor + " has paused the lane"
 	case l.HaltedBy != 0:
-		stop.why = "an item that needs a person blocks the lane"
+		stop.why = "a failed item blocks the lane until you resolve it"
 	case l.Paused != nil && l.Paused.Paused != schedule.RateLimited:
 		stop.since = cmp.Or(stop.since, deref(l.Paused.Pause).Since)
 		stop.why = l.briefCause()
@@ -169,7 +169,7 @@ func (f *Flow) laneInterruption(l *Lane) (interruption, bool) {
 		stop.why = l.Provider() + " answers no call" + keepsTrying
 	case p.idle && f.Age(stop.since) > underWay, f.Age(*waiting) > behindAfter && !p.sentSince(*waiting):
 		cause := f.delayCause(l)
-		stop.why = cmp.Or(cause, "nothing is accepted")
+		stop.why = cmp.Or(cause, "no item has been accepted")
 		if cause != "" && l.Paused == nil && p.sentSince(*waiting) { // the rest has passed, and the lane is quiet
 			stop.extent = stopsSome
 			stop.since = *waiting
@@ -200,18 +200,18 @@ func (f *Flow) delayCause(l *Lane) string {
 		return l.briefCause()
 	case l.InUsage != nil && oldest.Equal(l.InUsage.Since):
 		if l.InUsage.Locked {
-			return "a lock has held it up"
+			return "a database lock holds up the aggregation of raw usage"
 		}
 		for _, r := range f.Relays {
 			if u := deref(r.Report).Usage; u != nil && u.SlowedBy != "" {
-				return "the old snapshot of " + u.SlowedBy + " slows counting"
+				return "the old snapshot of " + u.SlowedBy + " slows down aggregation"
 			}
 		}
-		return "it waits to become items"
+		return "raw usage waits to be added up for sending"
 	case failing > 0:
-		return "sends fail for " + units.Plural(failing, "key")
+		return "sends fail for " + l.progress().failingKeys()
 	case l.Doubled:
-		return "it is held, so that nobody pays twice"
+		return "weir holds it back, so that no customer pays twice"
 	}
 	return l.oldItemsCause()
 }

@@ -29,7 +29,7 @@ func (d *draft) promiseNoLargeCopy() {
 		promise := &d.Checks[len(d.Checks)-1]
 		promise.Warn = true
 		promise.Answer = "Not yet. " + units.Agreeing(n, "replacement exceeds", "replacements exceed") +
-			" the meter's max_value. If the quantity is real, bill it with weir requeue once it is quarantined."
+			" the meter's max_value, and will be quarantined. If the quantity is real, bill it with weir requeue after that."
 	}
 }
 

@@ -46,12 +46,13 @@ func unserved(f *Flow) (all []problem.Case) {
 		if l.Runs() || l.Muted || l.Since == nil || !f.Runs() && !l.Unknown() {
 			continue
 		}
-		n := delivery.Unserved.New("Configure the lane, or correct the producer's `exporter`.",
+		n := delivery.Unserved.New("Configure the lane. If its name is wrong, correct the `exporter` column that your "+
+			"application writes.",
 			"%s addressed to lane `%s`, which no relay runs.", openItems(l, "is", "are"), l.Lane).In(l.Lane)
 		n.Since = l.Since
 		n.By = l.Closes
 		if l.Source != "" {
-			n.Fix = fmt.Sprintf("The first is from source `%s`. %s", l.Source, n.Fix)
+			n.Fix = fmt.Sprintf("The first item is from source `%s`. %s", l.Source, n.Fix)
 		}
 		all = append(all, n)
 	}
@@ -73,32 +74,36 @@ func usageDrift(f *Flow) bool {
 
 func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 	if s.Unstaged > 0 {
-		all = append(all, delivery.Unstaged.New("The outbox's triggers didn't run. Run `weir mend`.",
-			"%s never sent.", units.Agreeing(s.Unstaged, "row of the outbox has no state, and is", "rows of the outbox have no state, and are")))
+		all = append(all, delivery.Unstaged.New("The outbox's triggers didn't run for the insert. To repair that, run `weir mend`.",
+			"%s never sent.", units.Agreeing(s.Unstaged, "row of the outbox has no delivery state, so it is",
+				"rows of the outbox have no delivery state, so they are")))
 	}
 	if s.Orphaned > 0 {
 		all = append(all, delivery.Orphaned.New("Find out who deletes rows of `weir.outbox`, and run `weir mend`. "+
-			"Enqueue only the items that their destination lacks, with their earlier `subject_ref`.",
-			"%s, so there is nothing to send.", units.Agreeing(s.Orphaned, "delivery row has lost its item", "delivery rows have lost their items")))
+			"Enqueue a deleted item again only if its destination never got it, and use its original `subject_ref`.",
+			"%s deleted from the outbox. Only the delivery state is left, so weir has nothing to send.",
+			units.Agreeing(s.Orphaned, "item was", "items were")))
 	}
 	if n := countDrift(f); n > 0 {
 		all = append(all, delivery.CountsDrift.New("Find out who changes or deletes rows of `weir.deliveries`. "+
-			"The counts are corrected, and this notice disappears after the next audit.",
-			"The counts of states were off by %s. That affects no item.", units.Plural(n, "item")))
+			"weir has corrected its counts, and this notice disappears after the next audit.",
+			"weir's counts of items in each state were off by %s. Delivery and billing aren't affected.", units.Plural(n, "item")))
 	}
 	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Is(unbilled.Drift) })
 	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
-		p := delivery.Unplaced.New("`weir usage status` and `weir usage audit` say where.",
-			"The rows of usage differ from what the windows have.")
+		p := delivery.Unplaced.New("Run `weir usage status` and `weir usage audit` to see where they differ.",
+			"The rows of raw usage differ from the sums (windows) that weir made from them, so a bill may be wrong.")
 		if !drifts && s.Unplaced < 0 { // no row is left without a window
 			p = p.As(problem.Warning)
 		}
 		all = append(all, p)
 	}
 	if len(s.Twice) > 0 {
-		p := delivery.Resent.New("This notice disappears when the provider's sums agree. If they are too high, correct the "+
-			"bill there, unless somebody has done so, and acknowledge the hour.",
-			"%s sent again when the provider may have forgotten the first time.", units.Agreeing(len(s.Twice), "item was", "items were"))
+		p := delivery.Resent.New("This notice disappears when the provider's sums agree with weir's. If `weir reconcile list` "+
+			"shows that the provider has counted too much, correct the bill at the provider, unless somebody has done so. "+
+			"Then acknowledge that hour.",
+			"%s sent again when the provider may no longer have recognised the repeat, so the usage may be billed twice.",
+			units.Agreeing(len(s.Twice), "item was", "items were"))
 		p.Item = s.Twice[0]
 		all = append(all, p)
 	}
@@ -122,7 +127,7 @@ func troubles(f *Flow) (all []problem.Case) {
 			continue
 		}
 		if r.Report.Away != "" {
-			add(delivery.OnACopy.New(r.Report.Away+".", "`%s` sends nothing from this copy of the database.", r.Owner))
+			add(delivery.OnACopy.New(r.Report.Away+".", "Relay `%s` sends nothing from this copy of the database.", r.Owner))
 		}
 		for _, t := range r.Report.Troubles {
 			if t.Step != relay.StepPlace || !sendsElsewhere(r.Lanes[t.Lane]) { // announced has that
@@ -130,8 +135,8 @@ func troubles(f *Flow) (all []problem.Case) {
 			}
 		}
 		if u := r.Report.Usage; u != nil && u.Error != "" {
-			n := delivery.CountingFails.New("correct what the error names; the relay tries again by itself",
-				"`%s` can't count usage. The rows are kept.", r.Owner)
+			n := delivery.CountingFails.New("fix the cause of this error; the relay tries again by itself",
+				"Relay `%s` can't count usage. The raw usage is kept, and is sent once counting works again.", r.Owner)
 			n.Cause = u.Error
 			add(n)
 		}
@@ -143,15 +148,16 @@ func troubles(f *Flow) (all []problem.Case) {
 func failingStep(owner string, t relay.Trouble, now time.Time) problem.Case {
 	kind := delivery.StepFails(string(t.Step))
 	if waitsBriefly(t, now) {
-		return kind.New("It tries again by itself. If the lock lasts, this names its holder.",
-			"No action needed: a lock has kept `%s` from %s for a moment.", owner, t.Step.Work()).In(t.Lane).As(problem.Note)
+		return kind.New("The relay tries again by itself. If the lock lasts, this notice will name the session that holds it.",
+			"No action needed: a database lock has kept relay `%s` from %s for a moment.",
+			owner, t.Step.Work()).In(t.Lane).As(problem.Note)
 	}
 	n := kind.New(cmp.Or(t.Fix, "look up this error in Postgres's log, which has the statement that fails"),
-		"`%s` fails at %s.", owner, t.Step.Work()).In(t.Lane)
+		"Relay `%s` fails at %s.", owner, t.Step.Work()).In(t.Lane)
 	n.Since = &t.Since
 	n.Cause = t.Error
 	if t.Blocks() {
-		n.Text += " Items wait."
+		n.Text += " Items wait until that works again."
 	}
 	if !t.Lasts(now) && !n.Is(delivery.RowFails, delivery.SchemaFails, delivery.ClockFails) {
 		return n.As(problem.Warning)
@@ -169,7 +175,8 @@ func standstills(f *Flow) (all []problem.Case) {
 	for _, l := range f.Lanes {
 		switch {
 		case l.HaltedBy != 0:
-			p := delivery.Halted.New("Requeue, recover or abandon that item. The lane keeps its order, and continues then.",
+			p := delivery.Halted.New("The lane sends in strict order, so it continues only when that item is resolved. "+
+				"Requeue, recover or abandon the item.",
 				"Lane `%s` is blocked by item %d. %s.", l.Lane, l.HaltedBy, openItems(l, "waits", "wait")).In(l.Lane)
 			p.Item = l.HaltedBy
 			p.By = l.Closes
@@ -187,13 +194,14 @@ func standstills(f *Flow) (all []problem.Case) {
 // page does.
 func pausedLane(f *Flow, l *Lane) problem.Case {
 	text := fmt.Sprintf("`%s` can't send, because %s. %s.", l.Lane, l.Cause(), openItems(l, "waits", "wait"))
-	p := delivery.CantSend.New("No attempts are used up, and nothing is lost. It tries again by itself", "Lane %s", text).In(l.Lane)
+	p := delivery.CantSend.New("Nothing is lost, and waiting items use up none of their attempts. weir tries again by itself",
+		"Lane %s", text).In(l.Lane)
 	p.Since = &l.Paused.Pause.Since
 	if next := l.Paused.NextProbe; next != nil && next.Sub(f.Now) >= time.Second {
 		p.Fix += " in " + units.Age(next.Sub(f.Now))
 	}
 	if d := l.CatchUp(); d > 0 {
-		p.Fix += "; the backlog then takes at least " + units.Age(d)
+		p.Fix += ". Once that works, the backlog takes at least " + units.Age(d) + " to clear"
 	}
 	p.Fix += "."
 	lasted := f.Age(*p.Since)
@@ -215,7 +223,7 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 	if last := l.lastCall(); last.Cause != "" && p.Needy() {
 		p.Cause = fmt.Sprintf("Item %d failed with %s", last.Item, last.Cause)
 		if last.Item == 0 {
-			p.Cause = "A check failed with " + last.Cause
+			p.Cause = "A test call failed with " + last.Cause
 		}
 	}
 	return p
@@ -225,8 +233,9 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 // relay reports by itself if it has polled for long.
 func polling(f *Flow) []problem.Case {
 	if lag := f.Lag(); lag > mostLag {
-		return []problem.Case{delivery.SlotBehind.New("Find out whether the walsender is stuck, or slower than the application's writes.",
-			"The stream is %s behind the WAL, and the counts of items are as old. Items still go out.", units.Age(lag))}
+		return []problem.Case{delivery.SlotBehind.New(
+			"Find out whether Postgres's walsender process is stuck, or slower than the application's writes.",
+			"The relay is %s behind the WAL, so the item counts shown are out of date. Items are still sent.", units.Age(lag))}
 	}
 	if f.Leader() != nil || slices.ContainsFunc(reported(f), func(p problem.Case) bool { return p.Is(delivery.Polling) }) {
 		return nil
@@ -234,12 +243,12 @@ func polling(f *Flow) []problem.Case {
 	for _, r := range f.Relays {
 		stream := deref(r.Report).Stream
 		why := map[replication.Mode]string{
-			replication.Creating:   "weir has a new slot when the oldest open transaction has ended.",
-			replication.Polling:    "weir must not stream: " + stream.Reason + ".",
-			replication.Connecting: "weir keeps connecting. " + stream.Reason,
+			replication.Creating:   "weir is creating a replication slot, which waits for the oldest open transaction to end.",
+			replication.Polling:    "weir can't use the WAL here: " + stream.Reason + ".",
+			replication.Connecting: "weir keeps trying to open its replication connection. " + stream.Reason,
 		}[stream.Mode]
 		if why != "" {
-			return []problem.Case{delivery.Polling.New("That is slower by up to `relay.poll_interval`, and just as safe. "+why,
+			return []problem.Case{delivery.Polling.New("Polling is just as safe, and adds up to `relay.poll_interval` of delay. "+why,
 				"No action needed: no relay reads the WAL. Items are found by polling.").As(problem.Note)}
 		}
 	}

@@ -23,6 +23,10 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	}
 	add := func(n problem.Case, groups ...Group) {
 		n.Unbilled = slices.ContainsFunc(groups, f.unbilled)
+		mayOweNothing := func(g Group) bool { return g.State == machine.Uncertain || !f.unbilled(g) }
+		if !slices.ContainsFunc(groups, mayOweNothing) {
+			n.Text += " Until you act, this usage counts as unbilled."
+		}
 		for _, g := range groups {
 			if g.corrected != "" {
 				n.Text += " " + g.corrected
@@ -43,12 +47,13 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 	}
 	n := rest[0].problem(delivery.AlsoQueued)
 	if len(rest) > 1 {
-		n = delivery.AlsoQueued.New("Run `weir queue`, which has the step for each.",
+		n = delivery.AlsoQueued.New("Run `weir queue`, which says what to do about each reason.",
 			"%s for a decision: %s.", units.Agreeing(queue.Items-g.Items, "item waits", "items wait"), listGroups(rest))
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].describe(n, rest...)
 	}
 	if uncertain > 0 {
-		n.Fix += " Resending an uncertain item is safe only within the provider's 24 hours."
+		n.Fix += " An uncertain item may have arrived, so resending it is safe only within the provider's " +
+			"deduplication window of 24 hours."
 	}
 	add(n, rest...)
 	return all
@@ -99,9 +104,18 @@ func (g Group) Counted() string {
 
 // problem describes the group's items.
 func (g Group) problem(k *problem.Kind) problem.Case {
-	p := k.New(g.Advice()+".", "%s: %s (`%s`).", g.Counted(), g.Words, g.Code)
+	p := k.New(g.Advice()+".", "%s: %s (`%s`).", g.Counted(), g.cause(), g.Code)
 	p.Since = &g.Oldest
 	return g.describe(p, g)
+}
+
+// cause is the group's Words, unless the status of a refusal says more than those.
+func (g Group) cause() string {
+	status := monitor.Answer(g.Code)
+	if status == "" || reasons[g.Code].Words != "" || g.State == machine.Uncertain || g.settled {
+		return g.Words
+	}
+	return "The destination answered with " + status
 }
 
 // listGroups names the first groups, as in "4 rejected (`http_400`), 2 uncertain (`timeout`)".
@@ -132,15 +146,15 @@ func (g Group) describe(p problem.Case, groups ...Group) problem.Case {
 		if slices.ContainsFunc(parts, func(part unbilled.Part) bool { return part.Quantity.HasNumber() }) {
 			p.Text += " Their usage is " + sanitize.Line(unbilled.Add(parts).Whose()) + "."
 		} else {
-			p.Text += " One is " + p.Whose() + "."
+			p.Text += " One of the items is " + p.Whose() + "."
 		}
 		return p
 	}
 	p.Amount = g.value
 	if p.Amount != "" && p.Meter != "" {
-		p.Text += " It has " + p.Whose() + "."
+		p.Text += " The item has " + p.Whose() + "."
 	} else {
-		p.Text += " It is " + p.Whose() + "."
+		p.Text += " The item is " + p.Whose() + "."
 	}
 	return p
 }

@@ -170,7 +170,7 @@ func (g meterGroup) problem() problem.Case {
 		texts[0] += " The same holds for " + problem.MeterNames(alike) + "."
 	}
 	if more := len(texts) - textsJoined; more > 0 {
-		texts = append(texts[:textsJoined], fmt.Sprintf("It is similar for %s.", units.Agreeing(more, "more meter", "more meters")))
+		texts = append(texts[:textsJoined], fmt.Sprintf("The same kind of problem affects %s.", units.Plural(more, "more meter")))
 	}
 	joined.Text = strings.Join(texts, " ")
 	if len(withOwnFix) > 0 {

@@ -89,21 +89,24 @@ func (f *Flow) PauseProblem(l *Lane) problem.Case {
 	waiting := l.WaitingSince()
 	switch {
 	case near(pause.HorizonEnds, 0):
-		return as(delivery.PausedTooLong, "Items that were tried before the pause are past their horizon, and will become uncertain: run "+resume+".")
+		return as(delivery.PausedTooLong, "Items that were tried before the pause are now past their deduplication window "+
+			"(`horizon`), so a retry could duplicate them. They will become uncertain, and wait for your decision. Run "+resume+".")
 	case near(pause.HorizonEnds, min(pauseNotice, pause.horizon/2)):
-		p := as(delivery.PausedTooLong, "Items that were tried before the pause become uncertain when their horizon ends: run "+resume+".")
+		p := as(delivery.PausedTooLong, "Items that were tried before the pause can be retried safely only until their "+
+			"deduplication window (`horizon`) ends. After that they become uncertain, and wait for your decision. Run "+resume+".")
 		p.By = pause.HorizonEnds
 		p.Resend = true
 		return p
 	case bills && waiting != nil:
 		kind := delivery.Paused
-		fix := "The usage misses its invoice only if the invoice closes during the pause. " + resume + " ends the pause."
+		fix := "The waiting usage misses its invoice only if the invoice closes during the pause. " + resume + " ends the pause."
 		if f.Age(*waiting) >= behindAfter {
 			kind = delivery.PausedTooLong
 		}
 		if near(l.Closes, pauseNotice) && l.Closes.After(f.Now) {
 			kind = delivery.PausedTooLong
-			fix = "Usage that waits misses its invoice, which closes in " + units.Age(l.Closes.Sub(f.Now)) + ": run " + resume + " before that."
+			fix = "The waiting usage will miss its invoice, which closes in " + units.Age(l.Closes.Sub(f.Now)) + ", unless you run " +
+				resume + " before then."
 		}
 		return as(kind, fix).As(problem.Warning)
 	}

@@ -26,18 +26,20 @@ func noRelay(f *Flow) []problem.Case {
 	switch {
 	case f.mutedRole != "":
 		return []problem.Case{delivery.Muted.New(
-			"Have the owner run `weir migrate roles`; `weir doctor` lists what is missing. The relays then continue by themselves.",
-			"Relays are connected, but their role `%s` has lost privileges, so they can't report. Nothing is lost.", f.mutedRole)}
+			"Run `weir migrate roles` as the owner of weir's schema. The relays then continue by themselves. "+
+				"`weir doctor` lists the missing privileges.",
+			"Relays are connected, but their database role `%s` has lost privileges, so they can't report their status. "+
+				"Nothing is lost.", f.mutedRole)}
 	case f.Runs():
 		return nil
 	}
 	n := delivery.NoRelay.New("Start `weir run`: it continues where it stopped.", "No relay runs. Nothing is lost; nothing is sent either.")
 	if f.fellSilent() {
-		n.Fix += " If it still runs, it is cut off from Postgres, and its log says why."
+		n.Fix += " If that process is still running, it can't reach Postgres, and its log says why."
 	}
 	if f.Last != nil {
 		n.Since = &f.Last.At
-		n.Fix = fmt.Sprintf("The last one was `%s`. %s", f.Last.Owner, n.Fix)
+		n.Fix = fmt.Sprintf("The last relay was `%s`. %s", f.Last.Owner, n.Fix)
 	}
 	var overdue *time.Time
 	for _, l := range f.Lanes {
@@ -89,20 +91,21 @@ func announced(f *Flow) (all []problem.Case) {
 			if waits != "" && !r.Silent && !listed[c] { // a silent relay can't take back what has been fixed since
 				listed[c] = true
 				all = append(all, delivery.OldItemsWait.New("Search that relay's log for the lane's name, and follow the hint there.",
-					"`%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
+					"Relay `%s` reports that lane `%s` %s.", r.Owner, name, waits).In(name))
 			}
 			if sendsElsewhere(l) {
-				fix := "Correct the settings of the relay that is wrong. " +
+				fix := "All relays must send a lane to the same destination, so correct the settings of the one that differs. " +
 					"If the new destination is intended, stop the other relays: " + home.MoveAdvice(name)
 				if l.Aside == home.NeedsName {
 					fix = home.NameAdvice
 				}
 				all = append(all, delivery.OtherDestination.New(fix,
-					"`%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
+					"Relay `%s` sends nothing in lane `%s`: %s.", r.Owner, name, l.Aside).In(name))
 			}
 			if l.Elsewhere > 0 {
 				p := delivery.SentElsewhere.New(sentElsewhereFix(l.ElsewhereItem, l.ElsewhereKind),
-					"Another database sends items with the same identities: the provider already had %s of lane `%s` before `%s` sent them.",
+					"Another database sends items with the same identities (unique keys) as this one. "+
+						"The provider already had %s of lane `%s` before relay `%s` sent them, and ignores such repeats.",
 					units.Plural(l.Elsewhere, "item"), name, r.Owner).In(name)
 				p.Item = l.ElsewhereItem
 				all = append(all, p)
@@ -121,13 +124,14 @@ func sendsElsewhere(l home.Lane) bool { return l.Aside != "" && !keyaccount.IsUn
 func sentElsewhereFix(item int64, kind string) string {
 	const ending = " This notice stays until the relay that reports it is restarted."
 	if kind == store.Kind {
-		return fmt.Sprintf("weir has made item %d from raw usage, so the other database counts the same tenant, as a copy does. "+
-			"Let only one of them bill it, and give each configuration its own `home`.", item) + ending
+		return fmt.Sprintf("weir made item %d from raw usage, so the other database counts the same tenant, and may be a copy "+
+			"of this one. Let only one database bill that tenant, and give each configuration its own `home` setting.", item) + ending
 	}
-	fix := "If producers use one `subject_ref` for different items in two databases, only the first is billed: make it unique across them. " +
-		"If a relay runs on a copy of this database, stop it, or give each configuration its own `home`."
+	fix := "If two databases use the same `subject_ref` for different events, only the first event is billed, so make " +
+		"`subject_ref` unique across databases. If a relay runs on a copy of this database, stop that relay, or give each " +
+		"configuration its own `home` setting."
 	if item != 0 {
-		fix = fmt.Sprintf("`weir show %d` shows one of them: look for its `subject_ref` in your other databases. ", item) + fix
+		fix = fmt.Sprintf("`weir show %d` shows one of these items: look for its `subject_ref` in your other databases. ", item) + fix
 	}
 	return fix + ending
 }
@@ -158,7 +162,7 @@ func deadRelays(f *Flow) (all []problem.Case) {
 	for _, r := range f.Dead {
 		p := delivery.DeadRelay.New(
 			"Start it again, or another in its place. If you mean to run fewer relays, restart one of the others.",
-			"Relay `%s` has died or lost the database, and none has replaced it. The others go on.", r.Owner)
+			"Relay `%s` has died or lost its database connection, and none has replaced it. The other relays keep sending.", r.Owner)
 		p.Since = &r.SeenAt
 		all = append(all, p)
 	}
@@ -189,10 +193,10 @@ func slotAtRisk(f *Flow) []problem.Case {
 		}
 	case s.WALStatus == "unreserved":
 		n.Text = fmt.Sprintf("The server is about to invalidate slot `%s`. That would delay items, and lose none.", s.Name)
-		n.Fix = "Its reader is behind. Raise `max_slot_wal_keep_size`, if the disk has room."
+		n.Fix = "The relay that reads the slot is too far behind. Raise `max_slot_wal_keep_size`, if the disk has room."
 	case s.RetainedBytes > mostRetained:
 		n.Text = fmt.Sprintf("The server keeps %s of WAL for slot `%s`, which may fill its disk.", units.Bytes(s.RetainedBytes), s.Name)
-		n.Fix = "The slot has a reader. Look for transactions that have been open for long. `weir slot status` shows the slot."
+		n.Fix = "The slot is being read, so look for long-running transactions that hold it back. `weir slot status` shows the slot."
 	default:
 		return nil
 	}

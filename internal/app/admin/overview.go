@@ -129,7 +129,7 @@ func (db *Database) overview(ctx context.Context, when inspecting) (*Overview, e
 	o.Needs = needsOf(f, s, queue, invoices)
 	db.offerCustomers(ctx, o, queue.Groups)
 	if orderErr != nil {
-		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken these", orderErr))
+		o.Needs = append(o.Needs, problem.Unchecked("Whether later messages have overtaken the failed ones", orderErr))
 	}
 	db.addUnbilled(ctx, o, s.Problems, lines)
 	// Usage has each customer's and meter's amount by now.

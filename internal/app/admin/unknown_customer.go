@@ -23,8 +23,8 @@ import (
 
 // This file is about the items that Stripe has accepted and dropped, since it doesn't have their customer.
 
-const mendCustomer = "Correct the tenant's customer where it comes from. Then send the items to the right one with " +
-	"weir replace --payload"
+const mendCustomer = "First correct the tenant's customer id in your own data, where weir got it from. " +
+	"Then send the items to the right customer with weir replace --payload"
 
 // NeedsCustomer reports whether the group's items wait for the right customer.
 func (g Group) NeedsCustomer() bool { return g.Mend == mendCustomer }
@@ -80,7 +80,8 @@ func (db *Database) offerCustomers(ctx context.Context, o *Overview, groups []Gr
 		o.misaddressed = append(o.misaddressed, m)
 		o.Needs[i].Offer(problem.Decision{
 			Lane: m.Lane, Customer: m.Customer, Tenant: m.Tenants[0],
-			Text: sanitize.Line("Stripe has dropped " + m.Words() + ". First correct the customer where it comes from, then enter it here."),
+			Text: sanitize.Line("Stripe has dropped " + m.Words() + ". First correct the customer id in your own data. " +
+				"Then enter the right id here."),
 			Args: problem.Args{"items": m.Selection().Encode()},
 		})
 	}
@@ -152,7 +153,7 @@ func (db *Database) judgeDropped(ctx context.Context, items []rejectedUsage, fou
 	}
 	for _, it := range items {
 		if p, _ := lookup.Customer(ctx, it.target.Customer); p != nil && !it.dropped.moved {
-			found.unsendable[it.id] = p.Detail + ": name the right one, as weir queue shows"
+			found.unsendable[it.id] = p.Detail + ": name the right customer, with the command that weir queue prints"
 		}
 		if !it.dropped.byLookup {
 			continue
@@ -180,7 +181,7 @@ func (db *Database) noteCancelled(ctx context.Context, items []rejectedUsage, wh
 		}
 		identifier, _ := fields.Text("cancel")
 		if id, dropped := ids[identifier]; dropped {
-			why[id] = fmt.Sprintf("item %d cancels it, so nothing is owed: close it with weir abandon", r.ID)
+			why[id] = fmt.Sprintf("item %d cancels this usage, so nothing is owed: give it up with weir abandon", r.ID)
 		}
 		return nil
 	})

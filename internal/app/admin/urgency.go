@@ -59,12 +59,12 @@ func waitsBeforeItems(f *Flow, known []problem.Case) (all []problem.Case) {
 		if f.behindAt(l) == nil || waited < behindAfter || !l.Runs() || slices.ContainsFunc(known, explains) {
 			continue
 		}
-		what, fix := "raw usage", "`weir usage status` says how far it is counted."
+		what, fix := "raw usage", "`weir usage status` shows how far weir has added up the raw usage."
 		if l.StalledInTable() {
 			what, fix = "a row of `"+l.InTable.Table+"`", "`weir subscriptions` says why, and whether the backlog shrinks."
 		}
 		p := delivery.Behind.New(fix,
-			"Lane `%s` is behind: %s has waited for %s, and isn't an item yet.", l.Lane, what, units.Age(waited))
+			"Lane `%s` is behind: %s has waited for %s, and isn't queued for sending yet.", l.Lane, what, units.Age(waited))
 		all = append(all, p.In(l.Lane).As(problem.Warning))
 	}
 	return all
@@ -129,7 +129,7 @@ func (o *Overview) OnlyWaits() bool {
 }
 
 // Unread stands for the number of things that need a person, if something couldn't be read.
-const Unread = "What needs you can't be read in full."
+const Unread = "The list of problems may be incomplete."
 
 // Needed says how many things need a person, and when. more are the errors of what a page has read besides the overview.
 func (o *Overview) Needed(more ...error) string {

@@ -48,7 +48,7 @@ func (o *Overview) harm() string {
 	case o.Safety != nil && (o.Safety.Differ > 0 || o.Safety.Dropped > 0):
 		return o.Flow.Provider() + "'s count differs from what weir sent."
 	case o.Safety != nil && o.Safety.Unplaced < 0 || usageDrift(o.Flow):
-		return "Usage differs from what was counted of it."
+		return "Raw usage differs from weir's sums of it."
 	case o.Safety != nil && o.Safety.Orphaned > 0:
 		return "Items were deleted from the outbox, and may be lost."
 	case len(o.Usage.Uncounted()) > 0:
@@ -67,7 +67,7 @@ func (o *Overview) verified() string {
 	awaitsSums := slices.ContainsFunc(o.Unverified, func(g Gap) bool { return g.Normal })
 	switch {
 	case open(Sent):
-		return "No recent audit tells whether an item is lost."
+		return "weir hasn't checked recently whether any item is lost."
 	case open(Aggregated):
 		return "weir has lost no item, but raw usage isn't verified."
 	case open(Counted):

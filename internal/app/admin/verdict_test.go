@@ -144,7 +144,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.sends.LastSuccess = s.ago(30 * time.Second)
 			s.sends.Sent = 5
 		},
-		"Some usage hasn't flowed for 2m: sends fail for 1 key. Nothing needs you.": func(s *situation) {
+		"Some usage hasn't flowed for 2m: sends fail for 1 customer. Nothing needs you.": func(s *situation) {
 			s.lane.Since = s.ago(2 * time.Minute)
 			s.sends.Isolated = 1
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since}}
@@ -155,7 +155,7 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.sends.Isolated = 2
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since, Code: "api_error"}}
 		},
-		"Usage flows, but up to 6m late: sends fail for 1 key." + now: func(s *situation) {
+		"Usage flows, but up to 6m late: sends fail for 1 customer." + now: func(s *situation) {
 			s.lane.Since = s.ago(6 * time.Minute)
 			s.sends.Isolated = 1
 			s.sends.Longest = []schedule.Isolated{{Since: *s.lane.Since}}
@@ -171,15 +171,15 @@ func TestFirstLineSaysWhetherUsageFlows(t *testing.T) {
 			s.lane.Since = s.ago(6 * time.Minute)
 		},
 		"Usage doesn't flow: the relay may have died." + now: func(s *situation) { s.gone = true },
-		"Usage hasn't flowed for 2m: counting fails." + now: func(s *situation) {
+		"Usage hasn't flowed for 2m: weir fails to add up raw usage." + now: func(s *situation) {
 			s.report.Usage = &count.Status{Error: "permission denied", CountedAt: *s.ago(2 * time.Minute)}
 		},
-		"Usage flows, but up to 40s late: the old snapshot of process 7 slows counting. Nothing needs you.": func(s *situation) {
+		"Usage flows, but up to 40s late: the old snapshot of process 7 slows down aggregation. Nothing needs you.": func(s *situation) {
 			s.report.Usage = &count.Status{SlowedBy: "process 7"}
 			s.usageWaits(40 * time.Second)
 			s.sends.LastSuccess = s.ago(3 * time.Second)
 		},
-		"Usage hasn't flowed for 6m: it waits to become items." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
+		"Usage hasn't flowed for 6m: raw usage waits to be added up for sending." + now: func(s *situation) { s.usageWaits(6 * time.Minute) },
 		"Usage hasn't flowed for 2d: old items wait, since the key may not read the provider's sums." +
 			" Two things need you, 1 of them now.": func(s *situation) {
 			s.lane.Since = s.ago(48 * time.Hour)

@@ -106,12 +106,14 @@ func (d *draft) noteWithoutItem(ctx context.Context, f inspect.Filter) error {
 	if d.WithoutItem, err = g.Read(ctx, d.db); err != nil || len(d.WithoutItem) == 0 {
 		return unlessMissing(err)
 	}
-	answer := "NO. No item has " + strings.ReplaceAll(d.WithoutItem.Whose(), "`", "") + " yet. "
+	answer := "NO. Some raw usage isn't in an item yet: " + strings.ReplaceAll(d.WithoutItem.Whose(), "`", "") + ". "
 	if act == Release {
-		answer += "That is billed too, unless a hold stands. To give it up, run weir abandon --tenant before you release."
+		answer += "weir will bill that usage too, unless another hold covers it. " +
+			"To give it up, run weir abandon --tenant before you release."
 	} else {
-		answer += "That stays owed. To give it up too, have the tenant on hold, and run weir abandon --tenant again " +
-			"while a relay runs, or after weir run --once. weir queue shows usage that can't get an item."
+		answer += "The customer still owes that usage. To give it up too, keep the tenant on hold, and run " +
+			"weir abandon --tenant again while a relay runs, or after weir run --once. If the usage still isn't in an item " +
+			"then, weir queue says why."
 	}
 	d.warn("Is that all usage?", answer)
 	return nil
@@ -122,7 +124,7 @@ func (p *Preview) WithoutItemWords() string {
 	if len(p.WithoutItem) == 0 {
 		return ""
 	}
-	words := strings.ReplaceAll(p.WithoutItem.Words(), "`", "") + " without an item yet"
+	words := strings.ReplaceAll(p.WithoutItem.Words(), "`", "") + " that isn't in an item yet"
 	if p.Action == Abandon.Name {
 		return ", but not " + words
 	}

@@ -56,7 +56,7 @@ func (w *word) weigh(r *machine.Record, to machine.State, provider string) strin
 	if has {
 		return provider + "'s sum includes the item, so it is billed. If its usage is sent again, it may be billed twice."
 	}
-	return provider + "'s sum lacks the item. If you take it as accepted, weir won't send it, and it stays unbilled."
+	return provider + "'s sum lacks the item. If you mark it as accepted, weir won't send it, and it stays unbilled."
 }
 
 func (w *word) answer(provider string) Answer {

@@ -51,7 +51,7 @@ func (w *healthWatch) job(lock *sync.Mutex, ready func() bool) job.Job {
 	return job.Job{
 		Name:    "health",
 		Problem: job.Overdue,
-		Failure: "weir's problems can't be read; delivery doesn't need them",
+		Failure: "weir can't read its list of open problems; delivery isn't affected",
 		First:   queue.LookBusy,
 		Every:   queue.LookBusy,
 		Within:  time.Minute,

@@ -105,11 +105,11 @@ func (k *invoiceKeepers) round(ctx context.Context, keeper *invoice.Keeper) erro
 		k.log.Info("carried late usage forward", "lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 	}
 	for _, d := range out.WrittenOff {
-		k.log.Info("wrote off usage that couldn't reach its line",
+		k.log.Info("wrote off usage that missed its invoice",
 			"lane", d.Lane, "invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 	}
 	for _, d := range out.Free {
-		k.log.Info("recorded usage as free: it would have cost nothing on the line that it missed", "lane", d.Lane,
+		k.log.Info("recorded usage as free: it would have cost nothing on the invoice that it missed", "lane", d.Lane,
 			"invoice", d.Invoice, "customer", d.Customer, "meter", d.Meter, "amount", d.Amount.String())
 	}
 	switch {

@@ -31,7 +31,8 @@ func (w *work) noteLanes() func(context.Context) error {
 		return nil
 	}
 	w.jobs = append(w.jobs, job.Job{
-		Name: "lanes", Failure: "weir doesn't note where its lanes lead", First: time.Minute, Every: time.Minute, Run: note,
+		Name: "lanes", Failure: "weir can't save each lane's destination in the database",
+		First: time.Minute, Every: time.Minute, Run: note,
 	})
 	return note
 }

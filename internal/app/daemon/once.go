@@ -21,7 +21,8 @@ import (
 func (w *work) drain(ctx context.Context, runner *job.Runner, invoices *invoiceKeepers) error {
 	slots, _ := checkpoint.Forgotten(ctx, w.Pool, "") // if the database fails, Drain says so
 	for _, s := range slots {
-		w.log.Warn("the server keeps its log for a slot, which weir run --once doesn't read", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
+		w.log.Warn("Postgres keeps WAL for a replication slot that weir run --once doesn't read",
+			"slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix())
 	}
 	steps := w.enqueue
 	if w.with.Flush && len(w.Settings.Usage.Meters) > 0 {

@@ -31,7 +31,7 @@ func (w *work) followPayers(counter *count.Counter) {
 		counter.Prepared = mirror.Prepared
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers",
-			Failure: "weir doesn't learn who pays",
+			Failure: "weir can't update from usage.customers_from which customer pays for each tenant",
 			FoundAs: payers.ViewFails,
 			Problem: job.Overdue,
 			Bills:   true,
@@ -45,7 +45,7 @@ func (w *work) followPayers(counter *count.Counter) {
 	if len(unread) > 0 {
 		w.jobs = append(w.jobs, job.Job{
 			Name:    "payers/unread",
-			Failure: "the usage of new payers waits",
+			Failure: "the usage of tenants that have just got a customer isn't sent yet",
 			Problem: job.Overdue,
 			Bills:   true,
 			Shared:  true,

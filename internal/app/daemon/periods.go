@@ -123,7 +123,7 @@ func (k *calendar) learnOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, learnWithin)
 	defer cancel()
 	if _, err := k.learn(ctx); err != nil && ctx.Err() == nil {
-		k.log.Warn("billing periods aren't learnt", "error", err)
+		k.log.Warn("weir couldn't read the customers' billing periods", "error", err)
 	}
 	return nil
 }

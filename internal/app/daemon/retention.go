@@ -119,7 +119,7 @@ func (r *remover) jobs() []job.Job {
 		items,
 		{
 			Name:    "retention/packs",
-			Failure: "old items aren't packed",
+			Failure: "old items aren't packed to save disk space",
 			Problem: retention.Failing,
 			Grace:   retention.Grace,
 			Every:   r.Settings.Retention.Interval,
@@ -189,7 +189,7 @@ func (r *remover) items(ctx context.Context) (removed int64, failed error) {
 		l.staying = cmp.Or(l.staying, time.Now())
 		p := retention.Unconfirmed.New(
 			"run `weir reconcile list` to see which hours differ; `weir retention` shows the lane's rule",
-			"old items of lane %s aren't removed, since nothing has confirmed them", l.Rule.Lane)
+			"old items of lane %s aren't removed, since no invoice or provider's sum has confirmed them", l.Rule.Lane)
 		p.Since = new(l.staying)
 		stuck = append(stuck, p)
 	}

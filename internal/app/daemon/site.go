@@ -202,7 +202,7 @@ func (s *site) run(ctx context.Context) error {
 		s.now.Store(&state{err: err})
 		if err.Error() != said {
 			said = err.Error()
-			s.log.Error("nothing is sent from this database; the others go on", "error", err, "retry_every", startAgain)
+			s.log.Error("nothing is sent from this database; the other databases go on", "error", err, "retry_every", startAgain)
 		}
 		if wait.For(ctx, startAgain) != nil {
 			return nil
@@ -240,7 +240,7 @@ func (served sites) close() {
 	_ = served.each(context.Background(), func(s *site, _ context.Context) error {
 		for _, lane := range s.sending {
 			if err := exporter.Close(lane.Exporter); err != nil {
-				s.log.Warn("the lane's connections couldn't be closed in order", "lane", lane.Name, "error", err)
+				s.log.Warn("the lane's connections couldn't be closed cleanly", "lane", lane.Name, "error", err)
 			}
 		}
 		return nil

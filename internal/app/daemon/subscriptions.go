@@ -163,7 +163,7 @@ func (s *subscriptions) look(ctx context.Context) error {
 	was, now := s.status.get(), map[string]subscription.Status{}
 	for _, one := range all {
 		if now[one.Name] = one; one.Problem != "" && one.Problem != was[one.Name].Problem {
-			s.log.Error("the subscription needs a person", "subscription", one.Name, "error", one.Problem,
+			s.log.Error("the table subscription has a problem that you must fix", "subscription", one.Name, "error", one.Problem,
 				"problem", subscription.Failing.Code)
 		}
 	}
@@ -177,10 +177,10 @@ func (s *subscriptions) problems() (all []problem.Case) {
 	for name, f := range sorted.Map(s.followers) {
 		if unapplied := f.Unapplied(); unapplied != nil {
 			all = append(all, subscription.Failing.New(subscription.UnappliedFix,
-				"a relay moves no row of subscription %s: %s", name, unapplied.Cause()))
+				"a relay sends no rows of table subscription %s: %s", name, unapplied.Cause()))
 		} else if _, known := s.status.get()[name]; !known && f.Failing.Load() {
-			all = append(all, subscription.Failing.New("the relay's log says why, and `weir doctor` what to do",
-				"the rows of subscription %s don't become items", name))
+			all = append(all, subscription.Failing.New("the relay's log says why, and `weir doctor` says what to do",
+				"the rows of table subscription %s don't become items, so they aren't sent", name))
 		}
 	}
 	return all

@@ -25,7 +25,7 @@ func (w *work) keepTables(counter *count.Counter) {
 	w.enqueue = append(w.enqueue, upkeep.Once)
 	w.jobs = append(w.jobs, job.Job{
 		Name:    "tables",
-		Failure: "late tenants and refunds of followed tables aren't looked up",
+		Failure: "weir can't check followed tables for refunds, or for rows whose tenant became known later",
 		Problem: follow.UpkeepFails,
 		Bills:   true,
 		Pause:   func() time.Duration { return time.Until(upkeep.dueAt) },

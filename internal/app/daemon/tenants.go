@@ -57,8 +57,8 @@ func (w *work) comparison(spread *databases.Spread) job.Job {
 		Name:    "tenants",
 		Problem: job.Overdue,
 		Bills:   every == tenantsEvery,
-		Failure: "not all databases can be compared, so new tenants wait with their meters of max, unique, last and " +
-			"time_weighted, and thresholds see only their own database",
+		Failure: "not all databases can be compared. Until they can, new tenants' usage of max, unique, last and " +
+			"time_weighted meters waits, and each threshold counts only the usage in its own database",
 		Pause: func() time.Duration { return max(pause, time.Duration(len(spread.All))*perDatabase) },
 		Run: func(ctx context.Context) error {
 			thresholds, err := spread.Check(ctx)

@@ -17,7 +17,7 @@ func (p *process) startTracing() (stop func(), _ error) {
 	}
 	headers.Changed = func(_ config.Secret, err error) {
 		if err != nil {
-			p.Logger.Warn("the old headers for the collector stay in use", "error", err)
+			p.Logger.Warn("the new headers for the tracing collector can't be used; the old ones stay in use", "error", err)
 		}
 	}
 	provider, stop := otlp.Start(otlp.Config{

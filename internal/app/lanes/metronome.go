@@ -54,7 +54,7 @@ func openMetronome(c *config.Config, lane string, s *metronome.Settings, log *sl
 		issues, err := env.Inspect(ctx)
 		if errors.Is(err, reconcile.ErrDenied) { // the token may still send
 			return []problem.Case{accounts.MetersUnreadable.New(
-				"correct metronome.token, unless it is meant for ingesting only",
+				"correct metronome.token, unless you have limited that token to sending events on purpose",
 				"the billable metrics aren't checked: %v", err)}, nil
 		}
 		for _, issue := range issues {

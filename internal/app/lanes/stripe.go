@@ -59,7 +59,7 @@ func openStripe(c *config.Config, lane string, s *stripe.Settings, log *slog.Log
 		Inspect: func(ctx context.Context) ([]problem.Case, error) {
 			return stripeProblems(connection.Of(e).Account.Inspect(ctx))
 		},
-		Uninspected: "delivering anyway, except windows and negative values until they are known",
+		Uninspected: "delivering anyway, but sums of raw usage and negative values wait until weir can read the meters",
 		Watch: func(ctx context.Context, report func([]problem.Case, error)) {
 			connection.Of(e).Account.Watch(ctx, func(issues []account.Issue, err error) { report(stripeProblems(issues, err)) })
 		},

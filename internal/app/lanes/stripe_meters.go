@@ -80,7 +80,8 @@ func metersOf(ctx context.Context, a *account.Account, lane string, uses []accou
 		if i := slices.IndexFunc(uses, func(o account.Use) bool {
 			return o.Event == u.Event && o != u && (o.Aggregate == "last" || u.Aggregate == "last")
 		}); i >= 0 {
-			s.Status, s.Problem = MeterWrong, fmt.Sprintf("usage.meters.%s goes to %s too, and a level can't share a meter: give each an event of its own", uses[i].Name, u.Event)
+			s.Status, s.Problem = MeterWrong, fmt.Sprintf("usage.meters.%s goes to %s too, and a level (such as seats) can't share "+
+				"a Stripe meter: give each of weir's meters an event of its own", uses[i].Name, u.Event)
 			all = append(all, s)
 			continue
 		}

@@ -127,9 +127,10 @@ func (j *journal) tell(s *sample, e Event, format string, args ...any) bool {
 func (j *journal) follow(before, s *sample, r *Report) {
 	switch {
 	case s.streams() && !before.streams():
-		j.tell(s, Event{Kind: "streams"}, "`%s` took the slot, and reads the log.", s.Owner)
+		j.tell(s, Event{Kind: "streams"}, "Relay `%s` took the slot, and now reads the WAL.", s.Owner)
 	case !s.streams() && before.streams():
-		j.tell(s, Event{Kind: "polls", Level: problem.Warning.Color()}, "`%s` no longer reads the log, and sends by sweep.", s.Owner)
+		j.tell(s, Event{Kind: "polls", Level: problem.Warning.Color()},
+			"Relay `%s` no longer reads the WAL, and finds items by polling.", s.Owner)
 	}
 	for _, lane := range s.Unserved {
 		if !slices.Contains(before.Unserved, lane) {
@@ -137,7 +138,8 @@ func (j *journal) follow(before, s *sample, r *Report) {
 		}
 	}
 	if n := s.Halves.Unstaged; n > before.Halves.Unstaged {
-		j.tell(s, Event{Kind: "audit", Level: problem.Page.Color()}, "Audit: %s of the outbox without a state.", units.Plural(n, "row"))
+		j.tell(s, Event{Kind: "audit", Level: problem.Page.Color()},
+			"An audit found %s of the outbox without a delivery state. Such rows are never sent.", units.Plural(n, "row"))
 	}
 	for _, t := range r.Troubles {
 		if !slices.ContainsFunc(before.Troubles, func(k relay.Trouble) bool { return k.Step == t.Step && k.Lane == t.Lane }) {

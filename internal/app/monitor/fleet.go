@@ -70,15 +70,15 @@ func (r Relay) Does() string {
 	case r.Report == nil:
 		return "hasn't reported"
 	case r.Report.Away != "":
-		return "sends nothing from this copy"
+		return "sends nothing: the database is a copy"
 	case r.Report.Stream.Mode == replication.Streaming:
-		return "streams, leads"
+		return "leads: reads the WAL"
 	case r.Report.Stream.Mode == replication.Standby && r.Report.standsByInAllLanes():
 		return "stands by, ready to lead"
 	case r.Report.Stream.Mode == replication.Standby:
 		return "delivers, ready to lead"
 	}
-	return "delivers by sweep"
+	return "delivers by polling"
 }
 
 // A busy relay is silent after busyFor. An idle one only renews its row of weir.relays.

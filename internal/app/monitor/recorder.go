@@ -64,7 +64,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	job.Run(ctx, r.Logger, job.Job{
 		Name:    "recorder",
 		Problem: job.Overdue,
-		Failure: "the console's figures aren't recorded; delivery doesn't need them",
+		Failure: "the console's figures aren't recorded; delivery isn't affected",
 		First:   every,
 		Every:   every,
 		Run: func(ctx context.Context) error {
@@ -99,7 +99,7 @@ func (r *Recorder) sample() *sample {
 func (r *Recorder) begin(s *sample) {
 	start := &sample{at: s.at, usage: &count.Status{}, Lanes: make([]relay.LaneStatus, len(s.Lanes))}
 	r.samples, r.pending, r.journal, r.episodes = []*sample{start}, map[string]Rollup{}, newJournal(), episodes{}
-	r.journal.add(s, Event{Kind: "started"}, "`%s` started.", s.Owner)
+	r.journal.add(s, Event{Kind: "started"}, "Relay `%s` started.", s.Owner)
 }
 
 // take works out the report, rollups and events of a sample.

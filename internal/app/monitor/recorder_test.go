@@ -174,7 +174,7 @@ INSERT INTO weir.reports SELECT to_timestamp(reported), owner, now() - reported 
 	for _, r := range f.Relays {
 		got = append(got, r.Does())
 	}
-	if want := []string{"delivers by sweep", "is silent", "delivers by sweep", "is silent", "hasn't reported"}; err != nil || !slices.Equal(got, want) {
+	if want := []string{"delivers by polling", "is silent", "delivers by polling", "is silent", "hasn't reported"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }

@@ -29,7 +29,7 @@ const (
 // symptoms returns those that s has. What the relay counts is a symptom if it has risen since the sample before.
 func (s *sample) symptoms(before *sample) (all []symptom) {
 	add := func(after, fades time.Duration, k *problem.Kind, fix, format string, args ...any) *problem.Case {
-		p := k.New(fix, "`%s` %s", s.Owner, fmt.Sprintf(format, args...))
+		p := k.New(fix, "Relay `%s` %s", s.Owner, fmt.Sprintf(format, args...))
 		all = append(all, symptom{Case: p, after: after, fades: fades})
 		return &all[len(all)-1].Case
 	}
@@ -44,12 +44,15 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 				"makes no progress in lane `%s`. Items wait.", l.Name).Lane = l.Name
 		}
 		if l.Activity.Stale > before.Lanes[i].Activity.Stale {
-			add(0, noticeFor, delivery.StaleOutcomes, "That is expected after a failover, or if the relay was frozen. Otherwise raise `policy.lease`. This notice disappears after four minutes.",
-				"had outcomes in lane `%s` that came too late. Their items are sent again under the same identifiers.", l.Name).Lane = l.Name
+			add(0, noticeFor, delivery.StaleOutcomes, "That is expected after a failover, or if the relay was frozen. "+
+				"Otherwise raise `policy.lease`. This notice disappears after four minutes.",
+				"couldn't save some results in lane `%s`: they came too late, after the relay's lease on the items had ended. "+
+					"Those items are sent again with the same idempotency keys.", l.Name).Lane = l.Name
 		}
 	}
 	if s.usage != nil && s.usage.SlowedBy != "" {
-		add(time.Minute, 0, delivery.OldSnapshot, "Thresholds, and meters whose `every` is under a minute, are up to a minute late until that transaction ends. Bills aren't affected.",
+		add(time.Minute, 0, delivery.OldSnapshot, "Bills aren't affected. Until the transaction with that snapshot ends, "+
+			"usage thresholds and meters whose `every` is under a minute can be up to a minute late.",
 			"aggregates usage less often, because of the old snapshot of %s.", s.usage.SlowedBy)
 	}
 	if s.Stream == nil {
@@ -82,7 +85,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	if s.Stream.Mode == replication.Standby && s.Stream.LagSeconds > 0 {
 		// The server ends a lost connection after wal_sender_timeout, 20 s by default.
 		add(30*time.Second, 0, delivery.SlotHeld, "Items are found by polling. `weir doctor` names the process, and says how to end it.",
-			"waits for the slot, but no relay streams: another process of the server has the slot.")
+			"can't read the WAL, because a process that isn't a relay is using weir's replication slot.")
 	}
 	// With nothing to count, a relay saves its position once in 16 MiB.
 	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {
@@ -97,7 +100,7 @@ func newSlotAdvice(reason string) (problem.Severity, string) {
 	case replication.ReasonTimeline, replication.ReasonSystem:
 		return problem.Note, "The database has moved to another server."
 	case replication.ReasonLost:
-		return problem.Ticket, "The server had invalidated the old slot. Its log says why."
+		return problem.Ticket, "Postgres had invalidated the old slot. Postgres's log says why."
 	case replication.ReasonRetainedWAL:
 		return problem.Ticket, "The old slot kept more WAL than `replication.max_retained_wal`, so the relay gave it up to protect the disk."
 	case replication.ReasonAhead:

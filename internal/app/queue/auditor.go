@@ -89,7 +89,7 @@ func paceAudit(s *audit.Scan, alerting bool, took time.Duration) {
 func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 	all := []job.Job{{
 		Name:    "retention/rollups",
-		Failure: "old rollups aren't removed",
+		Failure: "old data of the console's charts isn't removed",
 		Problem: retention.Failing,
 		Grace:   job.Never, // they are small
 		First:   askEvery,
@@ -105,7 +105,7 @@ func (a *Auditor) Jobs(lock *sync.Mutex) []job.Job {
 			Name:    "audit/" + s.Kind,
 			Problem: job.Overdue,
 			Shared:  true,
-			Failure: "the audit of " + s.Kind + " isn't made; delivery doesn't need it",
+			Failure: "the background audit of " + s.Kind + " fails; delivery isn't affected",
 			First:   askEvery,
 			Every:   askEvery,
 			Within:  auditWithin,

@@ -20,15 +20,15 @@ var (
 // What an inspection of a billing provider's account finds: see Issue.
 var (
 	CredentialsRefused = topic.Declare(problem.Kind{Code: "account.credentials_refused", Severity: problem.Ticket,
-		Title: "The provider refuses the key"})
+		Title: "The provider refuses the API key"})
 	_ = topic.Declare(problem.Kind{Code: "account.stream_refused", Severity: problem.Ticket,
-		Title: "Stripe refuses its event stream"})
+		Title: "Stripe refuses access to its meter event stream"})
 	_ = topic.Declare(problem.Kind{Code: "account.account_unknown", Severity: problem.Warning,
-		Title: "The key's account is unknown"})
+		Title: "The API key's account is unknown"})
 	_ = topic.Declare(problem.Kind{Code: "account.account_mismatch", Severity: problem.Ticket,
-		Title: "The key is of another account"})
+		Title: "The API key belongs to another account"})
 	_ = topic.Declare(problem.Kind{Code: "account.livemode_mismatch", Severity: problem.Ticket,
-		Title: "A meter is of the other mode"})
+		Title: "A meter's mode (test or live) isn't the key's"})
 	MetersUnreadable = topic.Declare(problem.Kind{Code: "account.meters_unreadable", Severity: problem.Warning,
 		Title: "The provider's meters aren't checked"})
 	_ = topic.Declare(problem.Kind{Code: "account.no_meters", Severity: problem.Ticket,
@@ -38,15 +38,15 @@ var (
 	_ = topic.Declare(problem.Kind{Code: "account.meter_inactive", Severity: problem.Ticket,
 		Title: "A meter is deactivated"})
 	WrongFormula = topic.Declare(problem.Kind{Code: "account.meter_formula", Severity: problem.Ticket,
-		Title: "A meter would bill windows wrongly"})
+		Title: "A meter's formula would bill raw usage wrongly"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_counts", Severity: problem.Ticket,
-		Title: "A meter ignores values"})
+		Title: "A meter counts events, and ignores their values"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_keys", Severity: problem.Ticket,
-		Title: "A meter reads other keys"})
+		Title: "A meter expects other payload keys"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_preaggregated", Severity: problem.Ticket,
 		Title: "A meter counts only the latest event"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_shared", Severity: problem.Ticket,
-		Title: "Levels share a meter"})
+		Title: "A level, such as seats, shares a meter"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_filters", Severity: problem.Ticket,
 		Title: "A metric's filters drop usage"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_sql", Severity: problem.Warning,

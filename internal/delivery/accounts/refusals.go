@@ -56,7 +56,7 @@ func (in Inspector) checkCancellations(ctx context.Context, cases *problem.Found
 		if len(ids) == 0 {
 			continue
 		}
-		fix := fmt.Sprintf("give the lane's key the permission to write meter event adjustments today, "+
+		fix := fmt.Sprintf("give the lane's API key the permission to write meter event adjustments today, "+
 			"since Stripe only cancels an event for 24 hours; weir show %d has Stripe's reply", ids[0])
 		cases.Add(CancellationForbidden, fix,
 			"Stripe refuses %s of lane %s with HTTP 403, so the usage is still billed",
@@ -78,13 +78,13 @@ func combinationsFix(failure string) string {
 	state := pgerr.StateIn(failure)
 	switch {
 	case state == "42501":
-		return "have the owner run weir migrate roles, so that relays may write weir.combinations"
+		return "have the schema's owner run weir migrate roles, so that relays may write weir.combinations"
 	case state == "55P03":
-		return "have an administrator end the transaction that locks weir.combinations, which undoes its work"
+		return "have an administrator end the transaction that locks weir.combinations; that rolls the transaction back"
 	case strings.HasPrefix(state, "23"):
-		return "have the owner correct or drop this constraint of weir.combinations"
+		return "have the schema's owner correct or drop this constraint of weir.combinations"
 	case strings.HasPrefix(state, "P0"):
-		return "have the owner correct or drop the trigger on weir.combinations that raises this error"
+		return "have the schema's owner correct or drop the trigger on weir.combinations that raises this error"
 	case state == "57014", strings.Contains(failure, context.DeadlineExceeded.Error()):
 		return "the write to weir.combinations took too long: pg_stat_activity shows what it waits for"
 	}

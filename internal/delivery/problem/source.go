@@ -69,7 +69,7 @@ func Unchecked(what string, err error) Case {
 	}
 	fix := pgerr.Fix(err)
 	if fix == "" {
-		fix = "try again, and look up this error in Postgres's log if it stays"
+		fix = "try again. If the error persists, look it up in Postgres's log"
 	}
 	return Failed.New(fix, format, what, pgerr.Text(err))
 }

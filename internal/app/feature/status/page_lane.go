@@ -34,7 +34,7 @@ var orderWords = map[machine.Order]string{
 	machine.BestEffort:  "best effort: no item waits for another",
 	machine.PerKey:      "per key: an item waits for earlier ones with its order key",
 	machine.PerSource:   "per source: an item waits for earlier ones of its source",
-	machine.StopTheLine: "stop the line: one item at a time, and none while one needs a person",
+	machine.StopTheLine: "stop the line: one item at a time, and a failed item blocks the lane until you resolve it",
 }
 
 // firstLane leads to the first lane that stands still, or else to the first.

@@ -196,7 +196,7 @@ func (p *overviewPage) Gates() (all []gate) {
 		sum := t.Over(steps, 0, t.Steps)
 		g := gate{l.Lane, "sent " + web.Plural(sum.Sent, "item"), slices.Concat(open, shut, probes)}
 		if sum.PausedSeconds > 0 {
-			g.Words += "; stood still for about " + web.Span(time.Duration(max(1, sum.PausedSeconds))*time.Second)
+			g.Words += "; stopped for about " + web.Span(time.Duration(max(1, sum.PausedSeconds))*time.Second)
 		}
 		if sum.Probes > 0 {
 			g.Words += ", tried " + web.Plural(sum.Probes, "time")

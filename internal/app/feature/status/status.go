@@ -31,15 +31,16 @@ func statusCommand() *kit.Command {
 		Short: "Show whether usage flows, the items in each state, and the relays",
 		Long: `The first line says whether usage or events flow, and whether anybody has to act now. The second
 has the state of the bills. Then come the number of items in each state, the age of the oldest
-open one, the slot, the relays, and what needs a person. SETTLED items were replaced or abandoned.
+unsent item, the replication slot, the relays, and the problems that you have to act on. SETTLED
+items were replaced or abandoned.
 
 The numbers come from the relay's last checkpoint. With --count, they come from the table, which
 takes long if that is big.
 
-If a relay responds on http.listen, status also shows its lanes. PER SECOND and LATENCY, which is
-from being due to acceptance, are means of the last minute. The other columns count items: CLAIMED
-ones are being sent, the outcome of UNSAVED ones isn't stored yet, READY ones wait for their turn,
-and those in TIMERS aren't due yet.
+If a relay responds on http.listen, status also shows its lanes. PER SECOND and LATENCY are means
+of the last minute. LATENCY is the time from when an item is due until it is accepted. The other
+columns count items: CLAIMED ones are being sent, the outcome of UNSAVED ones isn't stored yet,
+READY ones wait for their turn, and those in TIMERS aren't due yet.
 
 With several databases, it shows a row for each. --database shows one in full.`,
 		On: kit.NoDatabase,
@@ -106,10 +107,11 @@ func printStatus(w kit.Text, s *admin.Status) {
 		w.Say("\nFrom the relay's last checkpoint, %s ago.", ago(s.CountedAt))
 	}
 	if s.Attention > 0 {
-		w.Say("\n%s for a person: weir list --attention", units.Agreeing(s.Attention, "item waits", "items wait"))
+		w.Say("\n%s for your decision: weir list --attention", units.Agreeing(s.Attention, "item waits", "items wait"))
 	}
 	for exporter, open := range sorted.Map(s.Reconcile) {
-		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir in %d, %d unclear); %s to resolve: weir reconcile list",
+		w.Say("\n%s: %s's sums differ from weir's in %s (%[2]s has more in %[4]d, weir has more in %d, %d unclear), "+
+			"with %s still to resolve. To see them: weir reconcile list",
 			exporter, s.Provider(exporter), units.Plural(open.ProviderHasMore+open.WeirHasMore+open.Unclear, "hour"), open.ProviderHasMore, open.WeirHasMore, open.Unclear,
 			units.Plural(open.ReportedFailures, "reported failure"))
 	}
@@ -163,8 +165,8 @@ func PrintRelay(w kit.Text, r *admin.RelayReport) {
 				"The relay's log names one of them", units.Plural(l.Elsewhere, "item"), l.Name)
 		}
 		for _, k := range l.Longest {
-			w.Say("%s: requests for %s fail (%s, %d times since %s UTC); its items wait, the next attempt is at %s UTC", l.Name,
-				k.Key, k.Code, k.Failures, k.Since.UTC().Format(time.TimeOnly), k.Probe.UTC().Format(time.TimeOnly))
+			w.Say("%s: requests for %s fail (%s, %d times since %s); its items wait, and the next attempt is at %s", l.Name,
+				k.Key, k.Code, k.Failures, units.Time(k.Since), units.Time(k.Probe))
 		}
 	}
 }
@@ -184,7 +186,7 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 			state = "can't send: " + monitor.WhyStopped(l.Paused, failure)
 		}
 		if l.Latency != nil {
-			latency = seconds(*l.Latency).Round(100 * time.Microsecond).String()
+			latency = units.Duration(seconds(*l.Latency).Round(100 * time.Microsecond))
 		}
 		t.Row(l.Name, l.Order, state, fmt.Sprintf("%.1f", l.PerSecond), latency,
 			l.Held, l.Unsettled, l.Ready, l.Later)
@@ -195,12 +197,12 @@ func printLanes(w kit.Text, lanes []relay.LaneStatus) {
 			w.Say("%s: the last item was accepted %s ago", l.Name, units.Age(time.Since(*l.LastSuccess)))
 		}
 		if f := l.LastFailure; f != nil && f.Item == 0 {
-			w.Say("%s: the last failure was %s ago: a check without an item, %s", l.Name, units.Age(time.Since(f.At)), f.Code)
+			w.Say("%s: the last failure was %s ago: a test call without an item, %s", l.Name, units.Age(time.Since(f.At)), f.Code)
 		} else if f != nil {
 			w.Say("%s: the last failure was %s ago: item %d, %s, %s", l.Name, units.Age(time.Since(f.At)), f.Item, f.Outcome, f.Code)
 		}
 		if l.NextProbe != nil {
-			w.Say("%s: the next attempt is at %s UTC", l.Name, l.NextProbe.UTC().Format(time.TimeOnly))
+			w.Say("%s: the next attempt is at %s", l.Name, units.Time(*l.NextProbe))
 		}
 	}
 }

@@ -17,7 +17,7 @@ func subscriptionsCommand() *kit.Command {
 		Short: "Show which rows of subscribed tables became items, and which are held",
 		Long: `Show how many rows of each subscription have become items, and which rows are held, with the
 reason. For an outbox table, WAITING is the number of pending rows. It exits with 3 if a
-subscription or a row needs a person.`,
+subscription or a row has a problem that you must fix.`,
 		Run: showSubscriptions,
 	}
 }
@@ -37,7 +37,7 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 		}
 	}
 	w := a.Result(all)
-	t := w.Table("NAME", "ITEMS", "SKIPPED", "WAITING", "HELD", "LAST CUT")
+	t := w.Table("NAME", "ITEMS", "SKIPPED", "WAITING", "HELD", "LAST PASS")
 	for _, s := range all {
 		t.Row(s.Name, s.Items, s.Skipped, s.Waiting, s.Held, units.Age(time.Since(s.CutAt))+" ago")
 	}
@@ -52,10 +52,12 @@ func showSubscriptions(ctx context.Context, a *kit.App) error {
 		switch {
 		case s.Held == 0:
 		case s.Table != "":
-			w.Say("\n%s holds %s, and later rows with the same order_key. Correct the rows or the settings; weir.held_rows lists them all.",
+			w.Say("\n%s holds %s that can't become items. Later rows with the same order_key wait too. "+
+				"Correct the rows or the settings; weir.held_rows lists them all.",
 				s.Name, units.Plural(s.Held, "row"))
 		default:
-			w.Say("\n%s holds %s. Correct the rows or the view; weir.staged_rows lists them all.", s.Name, units.Plural(s.Held, "row"))
+			w.Say("\n%s holds %s that can't become items. Correct the rows or the view; weir.staged_rows lists them all.",
+				s.Name, units.Plural(s.Held, "row"))
 		}
 		for _, r := range s.Sample {
 			w.Say("  %s: %s", r.Key, r.Error)

@@ -27,18 +27,19 @@ func topCommand() *kit.Command {
 	var every time.Duration
 	c := &kit.Command{
 		Use:   "top",
-		Short: "Show live what needs a person, and how each lane flows",
-		Long: `Show whether usage flows and is billed, what needs a person, and each lane's rates, latency
+		Short: "Show open problems, and each lane's rates and backlog, live",
+		Long: `Show whether usage flows and is billed, what you have to act on, and each lane's rates, latency
 and backlog. It asks only the database, so it shows all relays, from anywhere.
 
-A terminal is kept up to date until you interrupt it. Anything else gets one picture, or with
---watch one after the other: with --json, a line each.
+In a terminal, the display refreshes until you interrupt it. Elsewhere it is printed once, or
+repeatedly with --watch. With --json, each refresh is one line.
 
-Rates of items are means of 10 seconds. Latencies and rows are of this minute and the last.
-A send that fails counts too, if it may have arrived. LAG is – if nothing waits. Any other – isn't known.`,
+Rates of items are means of 10 seconds. Latencies and the rate of usage rows cover this minute and
+the last. Latencies include failed sends that may have arrived. A dash under LAG means that nothing
+waits. In other columns, a dash means that the value isn't known.`,
 		Check: func(a *kit.App) error {
 			if every <= 0 {
-				return action.Inputf("--interval %v: must be above zero", every)
+				return action.Inputf("--interval %s: must be above zero", units.Duration(every))
 			}
 			if !a.Changed("watch") {
 				watch = a.Terminal && !a.JSON
@@ -58,7 +59,7 @@ A send that fails counts too, if it may have arrived. LAG is – if nothing wait
 		},
 	}
 	c.BoolVar(&watch, "watch", false, "go on until you interrupt it (default: in a terminal)")
-	c.DurationVar(&every, "interval", 2*time.Second, "how often to look")
+	c.DurationVar(&every, "interval", 2*time.Second, "how often to refresh")
 	return c
 }
 
@@ -74,7 +75,7 @@ func watchTop(ctx context.Context, a *kit.App, every time.Duration) error {
 			printTop(kit.Text{Writer: &picture}, top)
 		} else {
 			value = map[string]string{"error": err.Error()}
-			fmt.Fprintf(&picture, "Nothing is known now, and weir tries again: %s\n", kit.ErrorLine(err))
+			fmt.Fprintf(&picture, "weir can't read its status, and keeps trying: %s\n", kit.ErrorLine(err))
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -129,7 +130,7 @@ func printTop(w kit.Text, t *admin.Top) {
 		notBilled = "0"
 	}
 	w.Say("%s\n%s", t.Title, t.Subtitle)
-	fmt.Fprintf(w, "%s UTC  lost %s", t.Now.UTC().Format(time.TimeOnly), ifKnown("%d", t.Lost))
+	fmt.Fprintf(w, "%s  lost %s", units.Time(t.Now), ifKnown("%d", t.Lost))
 	if t.OnlyMessages() {
 		fmt.Fprintf(w, "  in the queue or without a relay %s", ifKnown("%d", t.Unbilled))
 	} else {
@@ -154,10 +155,11 @@ func printTop(w kit.Text, t *admin.Top) {
 			ifKnown("%d", l.Waiting), lagCell(oldest, t.LagUnknown), cmp.Or(l.Standstill(), "no"))
 	}
 	lanes.Print()
-	w.Say("P50, P99: roughly, from due to first send. LAG: since the oldest unsent event became due.")
+	w.Say("P50, P99: estimated time from when an item is due until its first send.\n" +
+		"LAG: time since the oldest unsent event became due.")
 	if t.CountsUsage() && t.Runs() {
-		w.Say("Relays add up %.1f rows of usage a second into items. A row becomes due after\n"+
-			"its meter's planned wait, which these times leave out.", t.UsageRows)
+		w.Say("Relays add up %.1f rows of usage a second into items. These times leave out\n"+
+			"the planned wait of raw usage: its meter's every setting, or the rest of its window.", t.UsageRows)
 	}
 	w.Unbilled(t.Usage, mostTenants)
 	printNeeds(w, t.Needs, t.Now)
