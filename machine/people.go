@@ -8,17 +8,18 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/lostcommits"
 )
 
-// These are the transitions by which people requeue, abandon or hold items that no relay is sending (T9, T11, T12): one
-// item by its id, or all that they were shown.
+// These are the transitions by which an operator requeues, abandons, holds or confirms items that no relay is sending
+// (T9, T11, T12, T7). Each changes one item by its id, or all the items that a preview has shown.
 
-// Version is an item as a person saw it. The token tells whether the item has changed since, and the identity whether
-// it is still the same item: after a failover that lost commits, its id may be another item's.
+// Version identifies an item as an operator saw it. The token shows whether the item has changed since. The identity
+// shows whether it is still the same item: after a failover that lost commits, its id may belong to another item.
 type Version struct {
 	Ref
 	Identity [32]byte
 }
 
-// seenSQL finds the items. Values that the caller doesn't know are NULL.
+// seenSQL begins each statement below: it finds the items that the operator saw. A token, identity or mapping version
+// that the caller doesn't know is NULL, and matches any.
 const seenSQL = `
 WITH seen AS MATERIALIZED (
     SELECT o.id, s.token
@@ -28,8 +29,8 @@ WITH seen AS MATERIALIZED (
      ORDER BY s.id
 ), `
 
-// requeueSQL records whether the person has accepted the risk of repeating a removed item: see weir.repeat_reason(). It
-// also records whether the person has approved a value above the meter's max_value: see package maxvalue.
+// requeueSQL also records, in weir.operations.basis, what the operator has approved by requeueing: the risk of repeating
+// an item that retention has removed (see weir.repeat_reason), or a value above max_value (see package maxvalue).
 const requeueSQL = seenSQL + `changed AS (
     UPDATE weir.deliveries d
        SET state = 'pending',
@@ -52,8 +53,8 @@ SELECT $4, 'requeue', id, 'quarantined', 'pending', $5,
   FROM changed
 RETURNING item_id`
 
-// Requeue makes a quarantined item due, after a person has fixed the cause (T9). mappingVersion is the item's version
-// as the person knows it.
+// Requeue makes a quarantined item due, after an operator has fixed the cause (T9). mappingVersion is the mapping
+// version that the operator expects the item to have.
 //
 // Errors: ErrMappingChanged; *StateMismatchError if the item has changed or is abandoned; ErrNotFound.
 func (s *Store) Requeue(ctx context.Context, id int64, mappingVersion string, by Operator) error {
@@ -70,7 +71,7 @@ func (s *Store) Requeue(ctx context.Context, id int64, mappingVersion string, by
 	return err
 }
 
-// RequeueAll is Requeue for items that a person was shown. It returns the ids that it changed. Items that have changed
+// RequeueAll is Requeue for items that an operator was shown. It returns the ids that it changed. Items that have changed
 // since stay as they are.
 func (s *Store) RequeueAll(ctx context.Context, items []Version, by Operator) ([]int64, error) {
 	return s.operateAll(ctx, "requeue", by, requeueSQL, items)
@@ -105,17 +106,17 @@ func (s *Store) Abandon(ctx context.Context, id int64, expected State, by Operat
 		[]int64{id}, []*int64{nil}, [][]byte{nil}, by.Actor, by.Reason, nil, []string{string(expected)})
 }
 
-// AbandonAll is Abandon for items that a person was shown. It returns the ids that it changed. Hold pending items
+// AbandonAll is Abandon for items that an operator was shown. It returns the ids that it changed. Hold pending items
 // first, in the same transaction.
 func (s *Store) AbandonAll(ctx context.Context, items []Version, by Operator) ([]int64, error) {
 	return s.operateAll(ctx, "abandon", by, abandonSQL, items, []string{string(Rejected), string(Quarantined)})
 }
 
-// Held is the quarantine_reason of items that a person holds.
+// Held is the quarantine_reason of items that an operator has put on hold.
 const Held = "held"
 
-// holdSQL keeps attempts and horizon: an earlier attempt may have arrived, so holding an item must not extend the time
-// in which it may be sent again.
+// holdSQL doesn't reset the item's attempts or its deduplication window. An earlier attempt may have arrived, so holding
+// an item must not extend the time in which it may be sent again.
 const holdSQL = seenSQL + `changed AS (
     UPDATE weir.deliveries d
        SET state = 'quarantined',
@@ -132,13 +133,13 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $4, 'hold', id, 'pending', 'quarantined', $5 FROM changed
 RETURNING item_id`
 
-// HoldAll keeps pending items from being sent until a person requeues them (T12). It returns the ids that it changed.
+// HoldAll keeps pending items from being sent until an operator requeues them (T12). It returns the ids that it changed.
 // Items that a relay has claimed meanwhile stay as they are.
 func (s *Store) HoldAll(ctx context.Context, items []Version, by Operator) ([]int64, error) {
 	return s.operateAll(ctx, "hold", by, holdSQL, items, Cause{Held, by.Reason}.String())
 }
 
-// operateAll runs a person's transition of many items, and returns the ids that it changed.
+// operateAll runs an operator's transition on many items, and returns the ids that it changed.
 func (s *Store) operateAll(ctx context.Context, step string, by Operator, sql string, items []Version, more ...any) ([]int64, error) {
 	if err := by.Validate(); err != nil {
 		return nil, fmt.Errorf("%s: %w", step, err)
@@ -163,8 +164,9 @@ INSERT INTO weir.operations (actor, action, item_id, from_state, to_state, reaso
 SELECT $4, 'confirm', id, 'accepted', 'confirmed', $5 FROM changed
 RETURNING item_id`
 
-// ConfirmInDoubt confirms items in doubt on the word of a person who has compared them with the destination's records (T7). It
-// returns the ids that it changed.
+// ConfirmInDoubt confirms items that are in doubt, after an operator has found them in the destination's records (T7).
+// An accepted item is in doubt if the destination may have ignored it as a duplicate of an item that a failover has lost.
+// ConfirmInDoubt returns the ids that it changed.
 func (s *Store) ConfirmInDoubt(ctx context.Context, items []Version, by Operator) ([]int64, error) {
 	return s.operateAll(ctx, "confirm", by, confirmInDoubtSQL, items)
 }

@@ -1,10 +1,10 @@
-// Package stripe, for embedding, reports items to Stripe: usage as meter events, one by one (POST
-// /v1/billing/meter_events) or in batches over the meter event stream, and cancellations as adjustments.
+// Package stripe, for embedding, reports items to Stripe. It sends usage as meter events, either in single calls (POST
+// /v1/billing/meter_events) or in batches over the meter event stream. It sends cancellations as adjustments.
 //
 // An event is identified by machine.Item.Identifier, a pure function of the item's identity. For at least 24 hours,
-// Stripe refuses a second event with the same identifier; by that refusal a resend learns that an earlier attempt had
-// arrived. The database is authoritative for whether an item may be sent at all. This package only decides what a
-// response means.
+// Stripe refuses a second event with the same identifier. When a resend gets that refusal, weir knows that an earlier
+// attempt has arrived. The database is authoritative for whether an item may be sent at all. This package only decides
+// what a response means.
 //
 //	item ──read, by payload and mapping──► event ──admit──► POST, once ──► response ──rules──► outcome
 //	                   │                             │
@@ -16,7 +16,7 @@
 //
 //   - customer (required): Stripe's customer, as in cus_…. This and other names have 1 to 100 characters.
 //   - meter: the meter's event_name. Or else feature: a name that Config.Mapping turns into a meter.
-//   - value (required): a number, also in a string, of at most 15 digits and 12 decimals. A negative one corrects.
+//   - value (required): a number, also in a string, of at most 15 digits and 12 decimals. Negative for a correction.
 //   - timestamp (required): when the usage happened, in RFC 3339 or as an integer of Unix seconds.
 //   - dimensions: an object of at most 50 strings, which become further payload keys for Stripe.
 //   - period_start: when the usage's period began, for a feature's cutover. Defaults to the timestamp.
@@ -33,16 +33,16 @@
 //   - cancel (required): the identifier of the event.
 //   - meter or feature: the event's.
 //   - received_at: when Stripe got the event. Needed for events that aren't items of this outbox.
-//   - original_state: "billed" vouches for an original that retention has removed.
+//   - original_state: "billed" declares that the event was billed, in case retention has removed its item.
 //
 // # Corrections
 //
 // Usage with a negative value corrects what was billed too much, in any open period. A cancellation takes one event
-// back; Stripe allows that for 24 hours after it got the event. Both wait for the original that they name, if
-// Config.Originals knows it: while it is open or uncertain they are postponed, and if it was never billed they are
-// quarantined (original_ineligible).
+// back; Stripe allows that for 24 hours after it got the event. The event that either kind of correction names
+// is its original. If Config.Originals finds the original, the correction waits while the original is unsent or
+// uncertain, and is quarantined (original_ineligible) if the original was never billed.
 //
-// The 24 hours count from the original's first attempt, since a lost response may have been the one that mattered.
+// The 24 hours count from the original's first attempt, since Stripe may have taken it even if no response came.
 //
 // # Why items are quarantined
 //
@@ -61,7 +61,7 @@
 // A requeued item is read again, with the mapping, the meters and the clock of that moment. Its mapping_version matters
 // only if the payload names no meter. An item that may have reached Stripe stays with the meter of its first attempt
 // (see machine.Mapping), so a cancellation or correction from before a change of the mapping must name that meter. For
-// an item that an earlier release has sent, weir assumes the first mapping that it stored.
+// an item that an earlier release of weir has sent, weir assumes the oldest mapping that it has stored.
 //
 // # Meters
 //
@@ -70,35 +70,37 @@
 //
 // # The stream
 //
-// verification.go says when items may overflow to it, and stream_refusals.go when a refusal blames none of them.
+// The meter event stream is Stripe's high-volume endpoint: see Stream. Items that would otherwise wait for the rate
+// limits of single calls may be sent there instead, which is called overflow. verification.go says when that is allowed.
+// stream_refusals.go says when a refused batch isn't the fault of any of its items.
 //
-// See Stream. If the response to a batch is lost or unreadable, the batch is sent again: Stripe documents that
-// identifiers are unique for 24 hours in the stream too, though not what happens to a second event. The machine's
-// horizon ends the resends before that.
+// If the response to a batch is lost or unreadable, the batch is sent again. Stripe documents that identifiers are
+// unique for 24 hours in the stream too, but not what happens to a second event. The lane's deduplication window (its
+// horizon) ends the resends before those 24 hours are over.
 //
 // # Invariants
 //
-//   - Only weir repeats a request, so a response is the response to everything that was sent: the SDK's retries are
+//   - Only weir repeats a request, so no hidden earlier request can have reached Stripe: the SDK's retries are
 //     off, redirects aren't followed, and net/http gets no body that it could send again. A call of Deliver sends an
 //     item once. Only a batch of the stream is sent again within a call: if its session has expired, and in halves if
 //     it is refused.
-//   - Accepted only if Stripe's response names our event: as created, as a duplicate, as cancelled. The stream's
-//     responses name nothing; there, only the documented one counts.
-//   - Rejected and quarantined only if Stripe can't have taken any attempt, this one or an earlier one. If it may have
-//     taken an earlier one, a refusal is uncertain instead.
-//   - Unsent only if nothing of the request's body left, or if Stripe refused the only request unseen. A proxy between
-//     weir and Stripe must not repeat requests either: weir can't detect that.
+//   - An item is accepted only if Stripe's response names its event as created, as a duplicate or as cancelled. The
+//     stream's responses name no events, so there only the documented response of success counts.
+//   - An item is rejected or quarantined only if Stripe can't have taken any of its attempts. If Stripe may have taken
+//     an earlier attempt, a refused item becomes uncertain instead.
+//   - An attempt counts as unsent only if no part of the request's body was sent, or if Stripe refused the request
+//     without processing it. A proxy between weir and Stripe must not repeat requests: weir can't detect that.
 //   - The claim's clock (machine.Item.ClaimedAt), which is the database's, decides whether a time is acceptable. This
 //     machine's clock only measures durations.
-//   - No text for people holds a key.
+//   - No message or log line contains an API key.
 //
 // # On failure
 //
 // After a timeout, a lost connection, a 5xx or an unreadable response, Stripe may have taken the event. It is sent
-// again with the same identifier, until the horizon. A refusal that this package doesn't know is quarantined under
-// Stripe's code: it certainly wasn't billed, and a person can look into it and requeue the item. The rules in
-// classify.go are the whole table.
+// again with the same identifier, until the deduplication window has passed. If Stripe refuses an item for a reason that
+// this package doesn't know, the item is quarantined under Stripe's code. It certainly wasn't billed, so an operator can
+// fix the cause and requeue it. classify.go has the rules for all responses.
 //
-// If a response comes from the other mode than the key's (livemode), the item is accepted, since Stripe has it. But the
+// If a response's mode (livemode) differs from the API key's, the item is accepted, since Stripe has it. But the
 // Exporter calls Config.OnModeMismatch, and from then on sends nothing and reports exporter.Unauthorized.
 package stripe

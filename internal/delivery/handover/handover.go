@@ -1,10 +1,10 @@
-// Package handover lets a lane run somebody else's statement that enqueues items, so that it can claim them in the same
-// transaction and round trip.
+// Package handover lets another goroutine hand a lane an SQL statement that enqueues items. The lane runs the statement,
+// and claims the new items in the same transaction and round trip.
 //
 //	the mover of an outbox table ──Offer──▶ Mailbox ◀──Take── the lane's claimer
 //
-// It only saves time. A lane takes a statement only if it may claim, has room, and has nothing else to claim. Otherwise
-// the caller runs the statement itself, and the lane finds the items as it finds all others.
+// This is only an optimization. A lane takes a statement only if it may claim, has room for more items, and has nothing
+// else to claim. Otherwise the caller runs the statement itself, and the lane finds the items in the usual way.
 //
 // Invariant: Offer returns only when the statement has ended, or can no longer be taken.
 package handover
@@ -22,15 +22,15 @@ import (
 // ErrNotRun says that an offered statement has changed nothing, so the caller has to run it.
 var ErrNotRun = errors.New("the lane hasn't run the statement")
 
-// patience is how long a statement waits for a lane that is at another claim.
+// patience is how long a statement waits for a lane that is busy with another claim.
 const patience = 5 * time.Millisecond
 
-// Mailbox is where one lane gets statements. It is safe for concurrent use.
+// Mailbox holds at most one statement that waits for its lane. It is safe for concurrent use.
 type Mailbox struct {
-	// Offered has a token if a statement may wait.
+	// Offered is signalled when a statement may be waiting.
 	Offered chan struct{}
 
-	open    atomic.Bool // the lane has looked since it last let a statement wait in vain
+	open    atomic.Bool // set by Take; cleared by Close, and when an offer times out
 	waiting atomic.Pointer[Job]
 }
 
@@ -46,21 +46,21 @@ type Job struct {
 	done chan error
 }
 
-// Offer has the lane run a job. After nil, it has committed, and the lane knows of its items. After any error but ErrNotRun,
-// it may have committed. A nil mailbox is always closed.
-func (d *Mailbox) Offer(job Job) error {
-	if d == nil || !d.open.Load() {
+// Offer asks the lane to run a job, and waits for the result. If it returns nil, the job has committed, and the lane knows
+// the new items. After any error except ErrNotRun, the job may have committed. A nil Mailbox is always closed.
+func (m *Mailbox) Offer(job Job) error {
+	if m == nil || !m.open.Load() {
 		return ErrNotRun
 	}
 	job.done = make(chan error, 1)
-	if !d.waiting.CompareAndSwap(nil, &job) {
+	if !m.waiting.CompareAndSwap(nil, &job) {
 		return ErrNotRun
 	}
-	wait.Wake(d.Offered)
+	wait.Wake(m.Offered)
 	withdrawal := time.AfterFunc(patience, func() {
 		defer crash.End()
-		if d.waiting.CompareAndSwap(&job, nil) {
-			d.open.Store(false)
+		if m.waiting.CompareAndSwap(&job, nil) {
+			m.open.Store(false)
 			job.End(ErrNotRun)
 		}
 	})
@@ -68,14 +68,14 @@ func (d *Mailbox) Offer(job Job) error {
 	return <-job.done
 }
 
-// Take returns the job that waits, or nil. The lane must End it.
-func (d *Mailbox) Take() *Job {
-	d.open.Store(true)
-	return d.waiting.Swap(nil)
+// Take opens the mailbox, and returns the waiting job, or nil. The lane must call the job's End.
+func (m *Mailbox) Take() *Job {
+	m.open.Store(true)
+	return m.waiting.Swap(nil)
 }
 
-// Close turns offers away at once, until the next Take.
-func (d *Mailbox) Close() { d.open.Store(false) }
+// Close makes Offer return ErrNotRun at once, until the next Take.
+func (m *Mailbox) Close() { m.open.Store(false) }
 
 // End makes Offer return err.
 func (j *Job) End(err error) { j.done <- err }

@@ -48,20 +48,20 @@ type Lane struct {
 	ElsewhereKind string `json:"sent_elsewhere_kind,omitempty"`
 	// Takeover is zero if the lane's items wait for the end of their leases when the relay dies.
 	Takeover Takeover `json:"takeover,omitzero"`
-	// Bid is nil unless the relay takes turns with others, so that one at a time sends the lane.
+	// Bid is nil unless the relays elect one of themselves to send the lane: see package standby.
 	Bid *Bid `json:"turn,omitempty"`
 	// Bills reports that the receiver bills the items, which its type doesn't tell.
 	Bills bool `json:"bills,omitempty"`
 	machine.Scope
 }
 
-// Bid is a relay's offer to be the one that sends a lane.
+// Bid is a relay's entry in the election of the one relay that sends a lane.
 type Bid struct {
-	// Term decides: the relay with the highest sends.
+	// Term decides the election: the relay with the highest term sends.
 	Term int64 `json:"term"`
-	// Unable reports that its calls or its claims have failed, so that another relay should take over if it can.
+	// Unable reports that the relay's calls or claims are failing, so another relay should take over if it can.
 	Unable bool `json:"unable,omitempty"`
-	// NoOverflow reports that items wait since it can't reach the provider's stream, which another relay may.
+	// NoOverflow reports that items wait because the relay can't reach the provider's stream. Another relay may reach it.
 	NoOverflow bool `json:"no_overflow,omitempty"`
 	// Slot is the replication slot that the relay reads if it can, or "".
 	Slot string `json:"slot,omitempty"`

@@ -1,11 +1,11 @@
 // Package joblease decides which of a database's relays does a periodic task.
 //
-// A turn is a column that says when the task is due, by the database's clock. The relay that moves that time forward
-// has the turn, and the new time is its fence. If the relay dies, the task is due again then. Relays of earlier
-// releases move the same columns.
+// Each task has a column that says when it is next due, by the database's clock. The relay that moves that time forward
+// holds the task's lease, and the new time is its fencing token. If the relay dies, the task is due again at that time.
+// Relays of earlier releases use the same columns.
 //
-// A turn only saves work. A task must be right even if two relays do it at once, so no turn waits for its commit to be
-// flushed.
+// The lease only avoids duplicate work: a task must be correct even if two relays do it at once. So taking a lease
+// doesn't wait for its commit to be flushed.
 package joblease
 
 import (
@@ -25,7 +25,8 @@ import (
 // DB is a pool of connections.
 type DB = fetch.Writer
 
-// table has a row for each key. row is the start of the INSERT of key $1, which is due after $2.
+// table is a table with a row for each task. key names its key column. row is the part of an INSERT that adds the task
+// with the key $1, due after the interval $2.
 type table struct{ name, key, row string }
 
 var (
@@ -34,7 +35,7 @@ var (
 		row: `(exporter, owner, passes, reads, next_pass_at) SELECT $1::text, '', 0, 0, now() + $2::interval`}
 )
 
-// Column is where the turns of one kind of task are kept.
+// Column says where the leases of one kind of task are stored.
 type Column struct {
 	table
 	due      string
@@ -42,9 +43,10 @@ type Column struct {
 	longer   string // an expression that lengthens the lease, if any
 }
 
-// The columns. The key of a scan, of periods or of packs is a kind of audit, and that of the others a lane.
+// The kinds of tasks. For Scan, Periods and Packs, Task.Key is a value of weir.audits.kind. For the others, it is a lane.
 var (
-	// A scan that kills its relay must not kill the next at once: it waits for as long as its last result is old.
+	// A scan that crashes its relay must not crash the next relay at once. So its lease lasts at least as long as its
+	// last result is old, up to an hour.
 	Scan     = Column{table: audits, due: "next_at", longer: `least(now() - coalesce(at, now()), '1 hour')`}
 	Periods  = Column{table: audits, due: "next_at", progress: "result"}
 	Packs    = Column{table: audits, due: "next_at", progress: "result"}
@@ -53,21 +55,21 @@ var (
 	Invoices = Column{table: lanes, due: "invoices_next_at", progress: "invoices_progress"}
 )
 
-// Task is what relays take turns at.
+// Task is a periodic task that one relay at a time should do.
 type Task struct {
 	DB     DB
 	Column Column
 	Key    string
-	// Lease is how long the other relays wait after a turn is taken, unless it ends earlier.
+	// Lease is how long the other relays wait after one has taken the lease, unless that relay ends it earlier.
 	Lease time.Duration
-	// Longest is the longest rest that the settings allow, if that exceeds Lease. A task that is due later still is due
-	// at once: its interval was lowered, or the clock was set back.
+	// Longest is the longest pause between runs that the settings allow, if that exceeds Lease. A due time even further
+	// ahead counts as due now: the task's interval was lowered, or the clock was set back.
 	Longest time.Duration
-	// First is how long an audit waits in a database that has never had it.
+	// First is the delay before the task's first run in a database.
 	First time.Duration
 }
 
-// Lease is the result of Take.
+// Lease is the result of Take. Mine reports whether this relay got the lease.
 type Lease struct {
 	Mine bool
 	Now  time.Time     // by the database's clock
@@ -105,10 +107,10 @@ SELECT fence IS NOT NULL, now(), coalesce(fence, %[3]s, now()), progress
 // answerWait is how long Take still waits for the database after its context has ended.
 const answerWait = time.Second
 
-// Take takes the turn if the task is due. It then reads the saved JSON, if there is any, into progress.
+// Take takes the lease if the task is due. It then reads the saved JSON, if there is any, into progress.
 //
 // The server may run a statement that its client has given up on, and nobody would then do the task for a whole lease.
-// So if ctx ends meanwhile, Take waits for the answer, and gives the turn back.
+// So if ctx ends meanwhile, Take waits for the answer, and releases the lease.
 func (t Task) Take(ctx context.Context, progress any) (Lease, error) {
 	if err := ctx.Err(); err != nil {
 		return Lease{}, err
@@ -121,24 +123,24 @@ func (t Task) Take(ctx context.Context, progress any) (Lease, error) {
 	})
 	defer stop()
 
-	turn, err := t.take(asking, progress)
+	lease, err := t.take(asking, progress)
 	if ctx.Err() == nil {
-		return turn, err
+		return lease, err
 	}
-	if turn.Mine {
-		_ = turn.End(ctx, 0, "") // if this fails, the lease expires
+	if lease.Mine {
+		_ = lease.End(ctx, 0, "") // if this fails, the lease expires
 	}
-	return Lease{}, fmt.Errorf("take the turn: %w", ctx.Err())
+	return Lease{}, fmt.Errorf("take the job's lease: %w", ctx.Err())
 }
 
 func (t Task) take(ctx context.Context, progress any) (Lease, error) {
 	c := t.Column
 	sql := fmt.Sprintf(takeSQL, c.name, c.key, c.due, cmp.Or(c.longer, "NULL"), cmp.Or(c.progress, "NULL"))
-	turn := Lease{task: t}
+	lease := Lease{task: t}
 	var saved []byte
 	take := func() error {
-		return fetch.Rows(ctx, t.DB, "take the turn", sql, t.Key, t.Lease, max(t.Lease, t.Longest)).
-			One(&turn.Mine, &turn.Now, &turn.fence, &saved)
+		return fetch.Rows(ctx, t.DB, "take the job's lease", sql, t.Key, t.Lease, max(t.Lease, t.Longest)).
+			One(&lease.Mine, &lease.Now, &lease.fence, &saved)
 	}
 	err := take()
 	if errors.Is(err, pgx.ErrNoRows) {
@@ -149,22 +151,23 @@ func (t Task) take(ctx context.Context, progress any) (Lease, error) {
 	if err == nil && saved != nil {
 		err = json.Unmarshal(saved, progress)
 	}
-	turn.Wait = max(0, turn.fence.Sub(turn.Now))
-	return turn, err
+	lease.Wait = max(0, lease.fence.Sub(lease.Now))
+	return lease, err
 }
 
-// Save is End for a turn that goes on.
-func (t Lease) Save(ctx context.Context, also string, args ...any) error {
-	return t.End(ctx, t.fence.Sub(t.Now), also, args...)
+// Save makes the assignments in also, as End does, but keeps the lease.
+func (l Lease) Save(ctx context.Context, also string, args ...any) error {
+	return l.End(ctx, l.fence.Sub(l.Now), also, args...)
 }
 
-// End makes the task due after a rest, counted from the start of the turn, even if ctx has ended. It does nothing if
-// another relay has taken over. also continues the list of assignments, and its arguments begin at $4.
-func (t Lease) End(ctx context.Context, rest time.Duration, also string, args ...any) error {
+// End releases the lease, even if ctx has ended. The task is next due after rest, counted from when the lease was taken.
+// End does nothing if another relay has taken over. also is appended to the UPDATE's SET list, so it is empty or begins
+// with a comma. Its arguments begin at $4.
+func (l Lease) End(ctx context.Context, rest time.Duration, also string, args ...any) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	c := t.task.Column
+	c := l.task.Column
 	sql := fmt.Sprintf(`UPDATE %[1]s SET %[3]s = $3 %[4]s WHERE %[2]s = $1 AND %[3]s = $2`, c.name, c.key, c.due, also)
-	_, err := t.task.DB.Exec(ctx, sql, append([]any{t.task.Key, t.fence, t.Now.Add(rest)}, args...)...)
+	_, err := l.task.DB.Exec(ctx, sql, append([]any{l.task.Key, l.fence, l.Now.Add(rest)}, args...)...)
 	return err
 }

@@ -1,20 +1,24 @@
-// Package standby chooses the one relay that sends a lane whose destination has a limit for the account. Two senders would
-// have to divide that limit, and would refuse each other's calls for a busy customer.
+// Package standby elects the one relay that sends a lane's items, if the destination has a rate limit for the whole
+// account. Two senders would have to share that limit, and their concurrent calls for a busy customer would be refused.
+// The elected relay is the sender, and the others are standbys.
 //
-// It only steers who claims. The fence stays the guarantee, so two senders for a moment are harmless.
+// The election only decides who claims. Each item's fencing token still guarantees correctness, so it is harmless if two
+// relays send for a moment.
 //
-// Relays are rivals if they can send the same items of the lane. Each names a term in its row of weir.relays (home.Bid).
-// THE LIVING RIVAL WITH THE HIGHEST TERM SENDS, and of several the oldest. So when the sender stops or dies, the next one
-// follows without a word. Otherwise a standby takes a higher term:
+// Relays are rivals if they can send the same items of the lane. Each publishes a bid (home.Bid) with a number, its term,
+// in its row of weir.relays. THE LIVING RIVAL WITH THE HIGHEST TERM SENDS. In a tie, the oldest process does. So when the
+// sender stops or dies, the next rival takes over without changing its bid. A standby takes over from a living sender by
+// bidding a higher term:
 //
 //	if the sender                                  which the standby knows, since
 //	can't reach the destination, or can't claim    the sender says so in its row
-//	can't reach the provider's stream              likewise, and the standby's own check of the stream passes
+//	can't reach the provider's stream              the sender says so, and the standby's own check of the stream passes
 //	is frozen or cut off                           items are due, and the sender doesn't renew its row
-//	doesn't read the WAL, while the standby does   they name the same slot
+//	doesn't read the WAL, while the standby does   their bids name the same slot
 //
-// It does so only after the destination has passed its own check. So in an outage for all, the sender stays. A relay that
-// has lost the turn for lack of the stream doesn't take it back for reading the WAL, until it reaches the stream again.
+// A standby takes over only after its own check of the destination has passed. So if the destination is down for all
+// relays, the sender stays. A relay that was replaced because it couldn't reach the provider's stream doesn't take over
+// again until it can, even if it reads the WAL.
 //
-// While the lane has no items, neither of them runs a statement for this.
+// While the lane has no items, neither the sender nor a standby queries the database for the election.
 package standby

@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// renewEvery is how often a sender with items renews its row. It is silent after silentAfter.
+	// renewEvery is how often a sender with items renews its row. It counts as silent if its row is older than silentAfter.
 	renewEvery  = 1500 * time.Millisecond
 	silentAfter = 3 * time.Second
-	// lookOften is the pause of a standby while items flow, and lookUsually that of a sender.
+	// lookOften is how often a standby checks its rivals while the lane has items. A sender does so every lookUsually.
 	lookOften   = 250 * time.Millisecond
 	lookUsually = time.Second
 	// patience is how long calls may fail or hang before the sender checks the destination, and how long a check may take.
@@ -29,7 +29,7 @@ const (
 	headStart = 10 * time.Second
 )
 
-// Lane is what a Election needs of its lane.
+// Lane is what an Election needs of its lane.
 type Lane interface {
 	// Busy reports whether the lane sends items, or has some that it should.
 	Busy() bool
@@ -41,7 +41,7 @@ type Lane interface {
 	HasDue(ctx context.Context) (bool, error)
 	// Check returns nil if the destination would take items from this relay.
 	Check(ctx context.Context) error
-	// OverflowUnreached returns for how long items have waited since this relay can't reach the provider's stream, or 0.
+	// OverflowUnreached returns how long items have waited because this relay can't reach the provider's stream, or 0.
 	OverflowUnreached() time.Duration
 	// CheckOverflow reports whether it can reach that stream now.
 	CheckOverflow(ctx context.Context) bool
@@ -55,7 +55,7 @@ type Lane interface {
 type Config struct {
 	Name  string // of the lane
 	Lane  Lane
-	Slot  string // that the relay reads if it can; "" if it only polls
+	Slot  string // the replication slot that the relay reads if it can; "" if it only polls
 	DB    machine.DB
 	Peers *presence.Presence
 	Log   *slog.Logger
@@ -67,27 +67,27 @@ type Election struct {
 	wake   chan struct{}
 
 	mu       sync.Mutex
-	offer    *home.Bid // nil unless the relay runs; never changed, only replaced
-	rivals   []rival   // by the latest report
-	changed  bool      // those differ from the report before
-	reported bool      // there has been one
+	offer    *home.Bid // this relay's bid; nil unless the relay runs; never changed, only replaced
+	rivals   []rival   // as this relay found them at its latest report to weir.relays
+	changed  bool      // rivals has changed since the last step
+	reported bool      // Saw has been called since Join
 	standsBy bool
 	sawItems time.Time
 
 	// Only the job uses the following.
-	failingSince time.Time // the sender's calls have had no success since
+	failingSince time.Time // since when none of this sender's calls has succeeded
 	failedAt     time.Time // when a check last failed
 	nextCheck    time.Time
-	dueSince     time.Time // items have been due since, and the sender silent; zero if not
+	dueSince     time.Time // since when items have been due while the sender is silent, or zero
 
 	overflowFailed    bool // at the standby's latest check of the provider's stream
 	nextOverflowCheck time.Time
 }
 
-// New returns a turn that takes no part before Join.
+// New returns an Election. The relay takes part in it once Join is called.
 func New(c Config) *Election { return &Election{config: c, wake: make(chan struct{}, 1)} }
 
-// Join makes the relay a rival of the others. Call it before its first report.
+// Join makes the relay a rival of the others. Call it before the relay's first report to weir.relays.
 func (e *Election) Join() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -111,7 +111,7 @@ func (e *Election) Leave() {
 	}
 }
 
-// Offer returns what the relay's row should say.
+// Offer returns the bid that the relay should publish in its row of weir.relays, or nil.
 func (e *Election) Offer() *home.Bid {
 	if e == nil {
 		return nil
@@ -139,7 +139,7 @@ func (e *Election) SawItems() {
 	e.notify()
 }
 
-// Watches reports whether the relay stands by while items flow.
+// Watches reports whether the relay is a standby, and has recently seen items in the lane.
 func (e *Election) Watches() bool {
 	if e == nil {
 		return false
@@ -156,7 +156,8 @@ func (e *Election) notify() {
 	}
 }
 
-// Saw takes the relays that a report has found. That doesn't tell which are dead, so only the first one decides anything.
+// Saw records the relays that this relay found when it reported to weir.relays. That list doesn't show which of them are
+// dead, so only the first call decides whether this relay stands by. Later calls wake the job, which checks.
 func (e *Election) Saw(me home.Relay, others []home.Relay) {
 	if e == nil {
 		return
@@ -183,7 +184,7 @@ func (e *Election) Saw(me home.Relay, others []home.Relay) {
 	e.reported = true
 }
 
-// Job returns the job that passes the turn on.
+// Job returns the background job that runs the election.
 func (e *Election) Job() job.Job {
 	return job.Paced(job.Job{Wake: e.wake, Least: lookOften}, e.step)
 }
@@ -241,7 +242,7 @@ func (e *Election) look(ctx context.Context) (pause time.Duration, err error) {
 		e.standBy(sender)
 		return e.watch(ctx, sender, silenceOf(sender.startedAt) > silentAfter)
 	}
-	e.send("the other has stopped")
+	e.send("the previous sender has stopped")
 	if silenceOf(self.StartedAt) >= renewEvery && e.config.Lane.Busy() {
 		err = e.config.Peers.Renew(ctx)
 	}
@@ -261,7 +262,7 @@ func (e *Election) isUnable(ctx context.Context) bool {
 	}
 	if now.Sub(e.failingSince) >= patience && !now.Before(e.nextCheck) {
 		if e.check(ctx) {
-			e.failingSince = time.Now() // its items are at fault
+			e.failingSince = time.Now() // the destination works, so the failing items are at fault
 		}
 		e.nextCheck = time.Now().Add(3 * patience) // the lane has probes of its own
 	}
@@ -280,7 +281,7 @@ func (e *Election) check(ctx context.Context) bool {
 	return err == nil
 }
 
-// watch takes the turn if the sender doesn't do the work, or this relay would do it sooner.
+// watch makes this standby the sender if the current sender can't do the work, or if this relay would send items sooner.
 func (e *Election) watch(ctx context.Context, sender rival, silent bool) (pause time.Duration, err error) {
 	due := false
 	if silent {
@@ -301,14 +302,14 @@ func (e *Election) watch(ctx context.Context, sender rival, silent bool) (pause 
 	awaitsOverflow := false
 	switch {
 	case sender.Unable:
-		why = "the other can't send"
+		why = "the previous sender can't send"
 	case due && time.Since(e.dueSince) >= silentAfter:
-		why = "the other is silent"
+		why = "the previous sender has stopped reporting"
 	case readsWAL:
-		why = "it reads the WAL"
+		why = "this relay reads the WAL"
 		awaitsOverflow = leftForOverflow && !e.reachesOverflow(ctx)
 	case sender.NoOverflow:
-		why = "the other can't reach the provider's stream"
+		why = "the previous sender can't reach the provider's stream"
 		awaitsOverflow = !e.reachesOverflow(ctx)
 	}
 	switch {
@@ -325,8 +326,8 @@ func (e *Election) watch(ctx context.Context, sender rival, silent bool) (pause 
 	return lookUsually, nil
 }
 
-// isAble reports whether a standby would get items through. If its checks have just failed, the destination may have been
-// down for all, and the sender gets a head start.
+// isAble reports whether this standby could deliver items. If its checks have just failed, the destination may have been
+// down for all relays, so the sender first gets time to resume.
 func (e *Election) isAble(ctx context.Context) bool {
 	if time.Now().Before(e.nextCheck) || !e.config.Lane.MayClaim() {
 		return false
@@ -342,8 +343,8 @@ func (e *Election) isAble(ctx context.Context) bool {
 	return false
 }
 
-// reachesOverflow reports whether a standby would get items to the provider's stream. After a failure it takes two checks,
-// since the stream may have been down for all.
+// reachesOverflow reports whether this standby can reach the provider's stream. After a failed check, two checks in a row
+// must pass, since the stream may have been down for all relays.
 func (e *Election) reachesOverflow(ctx context.Context) bool {
 	if time.Now().Before(e.nextOverflowCheck) {
 		return false
@@ -358,7 +359,7 @@ func (e *Election) reachesOverflow(ctx context.Context) bool {
 
 func (e *Election) setUnable(unable bool) { e.change(func(offer *home.Bid) { offer.Unable = unable }) }
 
-// change changes the offer, and has the relay report it if it differs.
+// change edits this relay's bid. If the bid then differs, the relay publishes it at once.
 func (e *Election) change(edit func(*home.Bid)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -388,7 +389,7 @@ func (e *Election) standBy(sender rival) {
 	}
 }
 
-// become sets the relay's part, and reports whether that is a change.
+// become makes the relay a standby or the sender, and reports whether its role has changed.
 func (e *Election) become(standby bool) bool {
 	e.mu.Lock()
 	changes := e.standsBy != standby && e.offer != nil

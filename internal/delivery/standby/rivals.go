@@ -8,14 +8,15 @@ import (
 	"github.com/weir-relay/weir/internal/delivery/home"
 )
 
-// rival is a relay that would send the lane.
+// rival is a relay that takes part in the lane's election.
 type rival struct {
 	owner     string
 	startedAt time.Time // identifies the process
 	home.Bid
 }
 
-// rivalOf returns another relay as a rival. It is none if its lane has other items than ours, or takes no turns.
+// rivalOf returns another relay as a rival. isRival is false if that relay has made no bid, sends nothing in the lane, or
+// sends other items than this relay.
 func rivalOf(owner string, startedAt time.Time, theirs, ours home.Lane) (_ rival, isRival bool) {
 	sameItems := theirs.Equal(ours.Scope) && theirs.Rules == ours.Rules
 	if theirs.Bid == nil || theirs.Aside != "" || !sameItems {

@@ -1,14 +1,16 @@
-// Package unverified knows the items that took Stripe's stream just before a single call was refused for their meter or
-// their customer. The stream has accepted them, as it does anything, and may have dropped them since.
+// Package unverified records the items that Stripe's meter event stream may have dropped. The stream accepts every event,
+// and validates it later. So if Stripe refuses a single call because of its meter or its customer, it may also have dropped
+// the events of that meter or customer that were streamed just before.
 //
 //	a refusal ──Record──> weir.suspects ──> the reconciler compares their hours first
 //	                                          ├─ the sum has them: they are confirmed
 //	                                          └─ it lacks some: those are rejected, and wait in weir queue
 //
-// Each has a row of weir.suspects whose event_id is the item's identifier, where other rows have the id of an error report.
-// Its identity is NULL, since an item that a row names there is rejected without further evidence.
+// Each such item gets a row in weir.suspects. The row's event_id is the item's identifier, whereas other rows have the id
+// of an error report there. The row's identity is NULL, since an item that is named in that column is rejected without
+// further evidence.
 //
-// If a relay dies before it has recorded them, Stripe's error reports and the usual comparisons still show the loss.
+// If a relay dies before it has recorded the items, Stripe's error reports and the usual comparisons still show the loss.
 package unverified
 
 import (
@@ -21,10 +23,10 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// RowSQL is the condition for such a row s of weir.suspects.
+// RowSQL is the condition that the row s of weir.suspects stands for an unverified item.
 const RowSQL = `starts_with(s.event_id, 'weir_')`
 
-// ItemSQL joins such a row s to its item o, as long as that is neither confirmed nor rejected.
+// ItemSQL joins such a row s to its item o, as long as the item is neither confirmed nor rejected.
 const ItemSQL = `
 LATERAL (SELECT id, payload
            FROM weir.items_by_identity(ARRAY[CASE WHEN ` + RowSQL + ` THEN decode(substr(s.event_id, 6), 'hex') END])
@@ -35,8 +37,8 @@ const openSQL = `FROM weir.suspects s, ` + ItemSQL + ` WHERE s.settled_at IS NUL
 
 const nameOfMeterSQL = `coalesce(o.payload ->> 'meter', 'feature ' || (o.payload ->> 'feature'))`
 
-// recordSQL gets the lapse as ages, so that the two clocks needn't agree. An item is claimed before it is sent, and accepted
-// afterwards.
+// recordSQL gets the lapse's start and end as ages, so that the relay's and the database's clocks needn't agree. The time
+// of sending isn't stored, so it selects the items that were claimed before the lapse ended, and accepted after it began.
 const recordSQL = `
 INSERT INTO weir.suspects (exporter, event_id, code, detail, events)
 SELECT $1, identifier, $6, $7, 1
@@ -54,7 +56,7 @@ SELECT $1, identifier, $6, $7, 1
         EXCEPT
         SELECT event_id FROM weir.suspects WHERE exporter = $1 AND settled_at IS NULL) found (identifier)`
 
-// Lapse is an exporter.Lapse.
+// Lapse is a period in which the stream may have dropped events. It has the same fields as exporter.Lapse.
 type Lapse struct {
 	Names       []string
 	Customers   []string
@@ -62,8 +64,8 @@ type Lapse struct {
 	Cause       machine.Cause
 }
 
-// Record records the items of a lapse that are accepted by now, and returns how many are new. Repeat it until the outcome of
-// each batch is saved, which is at most so long after the lapse.
+// Record records the items of a lapse that are accepted by now, and returns how many are new. Call it again until the
+// outcomes of all batches are saved. savedWithin is how long after the lapse that can take.
 func Record(ctx context.Context, db fetch.Writer, lane string, l Lapse, savedWithin time.Duration) (int64, error) {
 	done, err := db.Exec(ctx, recordSQL, lane, time.Since(l.From), time.Since(l.Until), l.Names, l.Customers,
 		l.Cause.Code, l.Cause.String(), savedWithin)
@@ -76,14 +78,14 @@ func Items(ctx context.Context, db fetch.DB, lane string) ([]int64, error) {
 		`SELECT o.id `+openSQL+` AND s.exporter = $1`, lane)
 }
 
-// Usage is what those items add up to on a meter.
+// Usage is the sum of one meter's unverified items.
 type Usage struct {
 	Meter  string          `json:"meter"` // or "feature " and a feature
 	Items  int64           `json:"items"`
 	Amount decimal.Decimal `json:"amount"`
 }
 
-// UsageSQL selects the Usage of all lanes, as a JSON array or NULL. Only integers take the stream this way.
+// UsageSQL selects the Usage of all lanes, as a JSON array or NULL. Only items with whole values overflow to the stream.
 const UsageSQL = `
 SELECT json_agg(u ORDER BY u.meter)
   FROM (SELECT ` + nameOfMeterSQL + ` AS meter, count(*) AS items,
