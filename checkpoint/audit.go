@@ -36,7 +36,7 @@ var errNotStreaming = errors.New("checkpoint: audit: the stream didn't reach the
 
 // ErrInterrupted reports that the counter started over during an audit: the stream reconnected, the table was
 // truncated, or the audit took too long. Audit again. Test with errors.Is.
-var ErrInterrupted = errors.New("checkpoint: audit: the counter started over meanwhile: audit again")
+var ErrInterrupted = errors.New("checkpoint: audit: the relay began to count items anew during the audit: run the audit again")
 
 // Audit counts the table as of one WAL position, waits until the stream has reached that position, and compares the
 // result with the counter's counts. It adds the difference to the counter. That is right even if the stream has moved

@@ -123,7 +123,7 @@ func TestUnannouncedDelete(t *testing.T) {
 	r.insert("stripe", "a", 10)
 	r.exec(`WITH d AS (DELETE FROM weir.deliveries WHERE id IN (SELECT id FROM weir.deliveries LIMIT 3) RETURNING id)
 DELETE FROM weir.outbox USING d WHERE outbox.id = d.id`)
-	r.eventually(func() error { return r.logged("without an announcement", 1) })
+	r.eventually(func() error { return r.logged("changed outside weir", 1) })
 	r.eventually(func() error {
 		if v := r.row(); !v.Inexact {
 			return errors.New("the row is not inexact")

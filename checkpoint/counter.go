@@ -207,7 +207,7 @@ func (c *Counter) Commit(end replication.LSN) {
 	}
 	if t.deleted != 0 || t.unknown != 0 {
 		c.inexact = end
-		c.log.Warn("rows of weir.deliveries were changed without an announcement", "deleted", t.deleted, "updated", t.unknown,
+		c.log.Warn("rows of weir.deliveries were changed outside weir", "deleted", t.deleted, "updated", t.unknown,
 			"hint", "the state counts are inexact until the next audit; remove items with weir gc, and change none by hand")
 	}
 	t.reset()

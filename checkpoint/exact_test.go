@@ -40,7 +40,7 @@ func TestCountsAreExactAtEveryPosition(t *testing.T) {
 		r.counted()
 		r.durable()
 		s.verify(w, 20)
-		if n := r.logs.count("without an announcement"); n != 0 {
+		if n := r.logs.count("changed outside weir"); n != 0 {
 			t.Errorf("%d warnings of deletions, though all were announced", n)
 		}
 		if v, _ := r.counter.Checkpoint(); v.Inexact {

@@ -79,7 +79,8 @@ func (c *Counter) Run(ctx context.Context) error {
 		case lastLogged == "failure "+pgerr.State(err): // logged already; compared by SQLSTATE, since the text may vary
 			c.wake()
 		default:
-			c.log.Error("checkpoint not written", "error", err, "hint", "weir keeps retrying, and logs this once; meanwhile the server keeps its log")
+			c.log.Error("checkpoint not written", "error", err, "hint", "weir keeps retrying, and logs this once; "+
+				"meanwhile the server keeps WAL, so watch its disk")
 			lastLogged = "failure " + pgerr.State(err)
 			c.wake()
 		}

@@ -38,7 +38,8 @@ type Ordered interface {
 
 // Behind returns the outcome of an item that wasn't sent because the one that it follows wasn't accepted.
 func Behind() Outcome {
-	return Outcome{Kind: Retry, Health: NotCalled, Cost: machine.Unsent, Code: "handed_back", Detail: "the item before it wasn't accepted"}
+	return Outcome{Kind: Retry, Health: NotCalled, Cost: machine.Unsent, Code: "handed_back",
+		Detail: "not sent yet, because an earlier item with the same order_key wasn't accepted"}
 }
 
 // Scoped is an Exporter that can't send every item of its lane: its credentials are for one mode, or its mapping knows

@@ -10,7 +10,7 @@ import (
 
 // ErrOtherContent is returned, wrapped, for a message whose id was handled with other content. The sender's database may
 // have lost commits. Trying again doesn't help: keep the message for a person. Test with errors.Is.
-var ErrOtherContent = errors.New("it was handled before with other content")
+var ErrOtherContent = errors.New("a message with this id was handled before with other content")
 
 // otherContent is the SQLSTATE with which weir.receive says so.
 const otherContent = "WR001"

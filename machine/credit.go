@@ -56,7 +56,8 @@ func (s *Store) credit(ctx context.Context, f Finding, ids []int64) ([]int64, er
 	if err != nil {
 		return nil, err
 	}
-	return s.RecoverAll(ctx, recoveries, Operator{Actor: "weir", Reason: "a failover has lost commits, and the hour is billed its amount already"})
+	return s.RecoverAll(ctx, recoveries, Operator{Actor: "weir", Reason: "a failover has lost commits, " +
+		"and the provider already has this item's usage in its sum for the hour"})
 }
 
 const enqueueRestSQL = `

@@ -42,7 +42,7 @@ func (c Cause) code() string { return cmp.Or(sanitize.Printable(c.Code, maxCode)
 var (
 	// ErrMappingChanged reports that the item's mapping version isn't the expected one, so its payload was made by
 	// rules that the operator didn't check. Test with errors.Is.
-	ErrMappingChanged = errors.New("machine: the item was staged under another mapping version")
+	ErrMappingChanged = errors.New("machine: the item was enqueued with another mapping version")
 
 	// ErrNotFound reports that there is no such item. Test with errors.Is.
 	ErrNotFound = errors.New("machine: no such item")

@@ -51,9 +51,11 @@ func (p Policy) Validate() error {
 	wrong.Check(p.MaxAttempts > 0, "max_attempts", "%d: must be at least 1", p.MaxAttempts)
 	if len(wrong) == 0 {
 		wrong.Check(p.BackoffMax >= p.BackoffBase, "backoff_max", "%v is below %s (%v): raise it", p.BackoffMax, setting.Path("backoff_base"), p.BackoffBase)
-		wrong.Check(p.BackoffMax/4 < p.Horizon-p.BackoffMax, "backoff_max", "%v, and a quarter more by jitter, reaches %s (%v): lower it",
+		wrong.Check(p.BackoffMax/4 < p.Horizon-p.BackoffMax, "backoff_max", "%v plus 25%% jitter must be less than %s "+
+			"(%v): lower it",
 			p.BackoffMax, setting.Path("horizon"), p.Horizon)
-		wrong.Check(p.Lease < p.Horizon, "lease", "%v reaches %s (%v): shorten it", p.Lease, setting.Path("horizon"), p.Horizon)
+		wrong.Check(p.Lease < p.Horizon, "lease", "%v must be less than %s (%v): shorten it",
+			p.Lease, setting.Path("horizon"), p.Horizon)
 	}
 	return wrong.Err()
 }

@@ -97,7 +97,7 @@ func (it *Item) RefusedBy(s Scope, code string) (c Cause, ok bool) {
 	if slices.Contains(marks, mark) {
 		return c, false
 	}
-	return Cause{CodeRefusedBy, "relays with the rules " + strings.Join(append(marks, mark), " ") + " can't send it: " + code}, true
+	return Cause{CodeRefusedBy, "relays with the settings " + strings.Join(append(marks, mark), " ") + " can't send it: " + code}, true
 }
 
 // scopes returns the parameter :scopes, for the part not_for_others in sql/scope.sql.

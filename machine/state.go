@@ -88,25 +88,25 @@ var Table = []Transition{
 	{"T0q", None, Stage, Quarantined, "no item with this identity", "the existing id"},
 	{"T1", Pending, Claim, Leased, "due, not locked", "nothing; not an error"},
 	{"T1", Leased, Claim, Leased, "lease expired, not locked", "nothing; not an error"},
-	{"T2", Leased, Accept, Accepted, "lease_token, state", "its id is left out"},
-	{"T3", Leased, Retry, Pending, "lease_token, state; inside cap and horizon", "its id is left out"},
-	{"T4", Leased, Doubt, Uncertain, "lease_token, state", "its id is left out"},
-	{"T5", Leased, Reject, Rejected, "lease_token, state", "its id is left out"},
-	{"T6", Leased, Quarantine, Quarantined, "lease_token, state", "its id is left out"},
-	{"T7", Accepted, Confirm, Confirmed, "lease_token, state", "its id is left out"},
+	{"T2", Leased, Accept, Accepted, "lease_token, state", "the UPDATE matches no row"},
+	{"T3", Leased, Retry, Pending, "lease_token, state; inside cap and horizon", "the UPDATE matches no row"},
+	{"T4", Leased, Doubt, Uncertain, "lease_token, state", "the UPDATE matches no row"},
+	{"T5", Leased, Reject, Rejected, "lease_token, state", "the UPDATE matches no row"},
+	{"T6", Leased, Quarantine, Quarantined, "lease_token, state", "the UPDATE matches no row"},
+	{"T7", Accepted, Confirm, Confirmed, "lease_token, state", "the UPDATE matches no row"},
 	{"T8", Uncertain, RecoverAccept, Accepted, "lease_token, state", "StateMismatchError"},
 	{"T8", Uncertain, RecoverRetry, Pending, "lease_token, state", "StateMismatchError"},
 	{"T8", Uncertain, RecoverReject, Rejected, "lease_token, state", "StateMismatchError"},
 	{"T9", Quarantined, Requeue, Pending, "mapping_version, state, not abandoned", "ErrMappingChanged"},
-	{"T10", Accepted, Report, Rejected, "identity, destination, state", "its id is left out"},
+	{"T10", Accepted, Report, Rejected, "identity, destination, state", "the UPDATE matches no row"},
 	{"T11", Rejected, Abandon, Rejected, "state, not abandoned", "StateMismatchError"},
 	{"T11", Quarantined, Abandon, Quarantined, "state, not abandoned", "StateMismatchError"},
-	{"T12", Pending, Withhold, Quarantined, "lease_token, state", "its id is left out"},
-	{"T13", Pending, Clear, Pending, "state; older than the sums", "its id is left out"},
-	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "its id is left out"},
+	{"T12", Pending, Withhold, Quarantined, "lease_token, state", "the UPDATE matches no row"},
+	{"T13", Pending, Clear, Pending, "state; older than the sums", "the UPDATE matches no row"},
+	{"T14", Pending, Distrust, Uncertain, "state; older than the sums", "the UPDATE matches no row"},
 	{"T15", Leased, Renew, Leased, "lease_token, state", "nothing; not an error"},
 	{"T16", Leased, EndLease, Leased, "lease_owner, state", "nothing; not an error"},
-	{"T17", Pending, Hurry, Pending, "state", "its id is left out"},
+	{"T17", Pending, Hurry, Pending, "state", "the UPDATE matches no row"},
 }
 
 // Next returns the state that an item in the state from has after event. If there is no such transition, the error is a
@@ -124,7 +124,7 @@ func Next(from State, event Event) (State, error) {
 func formatTable() string {
 	var b strings.Builder
 	line := func(row, from, event, to, predicate, stale string) {
-		fmt.Fprintf(&b, "| %-3s | %-11s | %-14s | %-11s | %-42s | %-21s |\n", row, from, event, to, predicate, stale)
+		fmt.Fprintf(&b, "| %-3s | %-11s | %-14s | %-11s | %-42s | %-25s |\n", row, from, event, to, predicate, stale)
 	}
 	line("#", "from", "event", "to", "predicate", "a stale writer sees")
 	line("---", "---", "---", "---", "---", "---")

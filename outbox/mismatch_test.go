@@ -83,7 +83,7 @@ func TestMismatchAdvice(t *testing.T) {
 		{map[string]string{"timestamp": "2026-03-01T12:00:01Z"}, "timestamp", "own time instead of now()"},
 		{map[string]string{"timestamp": "2026-03-01T12:00:01Z", "value": "13"}, "timestamp, value", "Keep the subject_ref"},
 		{map[string]string{"value": "13"}, "value", "enqueue only the difference"},
-		{map[string]string{"attempt": "2"}, "attempt", "A repeat must have the payload"},
+		{map[string]string{"attempt": "2"}, "attempt", "the same payload as the first time"},
 	} {
 		payload := paid("12.5")
 		maps.Copy(payload, tt.changes)

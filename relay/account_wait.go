@@ -130,7 +130,8 @@ func (s *sender) noteAccountFailure(o *exporter.Outcome, began time.Time) *accou
 	s.account.current.Store(p)
 	if before == nil || before.reason != p.reason {
 		s.log.Warn("lane can't send", "reason", p.reason, "code", o.Code, "detail", o.Detail,
-			"hint", "its key is new, so its items wait until the key's account can be read", "problem", delivery.CantSend.Code)
+			"hint", "the lane's API key is new, so its items wait until weir can read which account the key belongs to",
+			"problem", delivery.CantSend.Code)
 		s.peers.Hurry() // so that weir.relays shows why the lane waits
 	}
 	return p

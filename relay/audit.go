@@ -53,7 +53,7 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	ctx, cancel := context.WithTimeout(ctx, timeout.Check)
 	defer cancel()
 	found, err := audit.Items(ctx, r.config.Pool, rest, count)
-	defer r.compared.Store(err == nil)
+	defer r.audited.Store(err == nil)
 	switch {
 	case count && err != nil:
 		r.stateCounts.Store(nil)
@@ -66,7 +66,8 @@ func (r *Relay) auditItems(ctx context.Context, rest time.Duration, count bool) 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if found.Incomplete != (audit.Incomplete{}) && r.incomplete == (HalvesStatus{}) {
-		r.log.Warn("items lack one of their two rows", "never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
+		r.log.Warn("items lack their row in weir.outbox or in weir.deliveries",
+			"never_sent", found.Unstaged, "nothing_to_send", found.Orphaned,
 			"hint", "the triggers of weir.outbox didn't run for them: run weir mend", "problem", problem.Codes(delivery.Unstaged, delivery.Orphaned))
 	}
 	r.incomplete = HalvesStatus(found.Incomplete)
@@ -80,7 +81,7 @@ const auditWait = 10 * time.Minute
 // maintains from the WAL, and corrects those. Only the relay that reads the WAL can do this.
 func (r *Relay) Audit(ctx context.Context) (checkpoint.AuditResult, error) {
 	if r.stream == nil {
-		return checkpoint.AuditResult{}, errors.New("relay: audit: a relay without a stream has no counts")
+		return checkpoint.AuditResult{}, errors.New("relay: audit: this relay doesn't read the WAL, so it has no counts to audit")
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()

@@ -87,7 +87,7 @@ func (r *Relay) compareClocks(ahead time.Duration) {
 			continue
 		}
 		if theirs, known := provider.Ahead(); known {
-			wrong = &server.ClockError{Ahead: ahead - theirs, Of: "the provider's of lane " + l.name, Peaks: r.billsPeaks(l.name)}
+			wrong = &server.ClockError{Ahead: ahead - theirs, Of: "that of the provider of lane " + l.name, Peaks: r.billsPeaks(l.name)}
 			if wrong.Matters() {
 				break
 			}
@@ -120,7 +120,8 @@ func (r *Relay) lookForSlots(ctx context.Context) {
 	r.mu.Unlock()
 	for _, s := range found {
 		if !slices.ContainsFunc(known, func(k checkpoint.ForgottenSlot) bool { return k.Name == s.Name }) {
-			r.log.Warn("forgotten slot found, for which the server keeps its log", "slot", s.Name, "retained_bytes", s.RetainedBytes, "fix", s.Fix(),
+			r.log.Warn("forgotten slot found, for which the server keeps WAL", "slot", s.Name,
+				"retained_bytes", s.RetainedBytes, "fix", s.Fix(),
 				"problem", delivery.SlotUnused.Code)
 		}
 	}

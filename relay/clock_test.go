@@ -28,7 +28,8 @@ func TestClocksThatDiffer(t *testing.T) {
 	r := start(t, db.URL(), p, func(c *Config) { c.Replication.StatusInterval = 200 * time.Millisecond })
 	pgtest.Eventually(t, patience, func() error {
 		for _, trouble := range r.Status().Troubles {
-			if trouble.Step == StepClock && strings.Contains(trouble.Error, "2h0m0s ahead of the provider's of lane stripe") {
+			if trouble.Step == StepClock && strings.Contains(trouble.Error, "2h ahead") &&
+				strings.Contains(trouble.Error, "lane stripe") {
 				return r.Health() // a restart would not help
 			}
 		}

@@ -17,10 +17,10 @@ import (
 )
 
 // collector makes the gauges from the relay's status when Prometheus scrapes. It doesn't query the database: the counts
-// come from the checkpoint or the stateCounts, and the slot is as the stream last saw it.
+// of items come from the checkpoint or from Relay.stateCounts, and the slot's status from the stream's latest check.
 //
-// Invariant: an unknown gauge is absent. If it kept its last value, everything would look fine while the database is
-// away.
+// Invariant: a gauge whose value is unknown is absent. If it kept its last value, everything would look fine while the
+// database is unreachable.
 type collector struct{ relay *Relay }
 
 // Describe implements prometheus.Collector.
@@ -34,19 +34,18 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 }
 
 func (c *collector) metrics(s Status) metric.Scraped {
-	// reads is whether the database responds.
-	reads := !slices.ContainsFunc(s.Lanes, func(l LaneStatus) bool { return l.OldestSeconds == nil })
+	// The age of the oldest item is known only while the database responds.
+	dbResponds := !slices.ContainsFunc(s.Lanes, func(l LaneStatus) bool { return l.OldestSeconds == nil })
 	return func(m metric.Scrape) {
 		m.Value("sending_disabled", metric.Flag(s.Home.Away),
-			"1 while the relay sends nothing because its database is a copy whose original may be alive, else "+
-				"0.")
+			"1 while the relay sends nothing because its database is a copy whose original may still be in use, else 0.")
 		m.If(s.Unserved != nil).Value("unserved_lanes", float64(len(s.Unserved)),
 			"Lanes, up to 100, that have open items and no relay on this database.")
-		halves := m.If(reads && c.relay.compared.Load()).Series("incomplete_items",
-			"Items that lacked one of their two rows when all were last compared, by the missing row: delivery "+
-				"(the item is never sent), intent (there is nothing to send).", "missing")
-		halves(float64(s.Halves.Unstaged), "delivery")
-		halves(float64(s.Halves.Orphaned), "intent")
+		incomplete := m.If(dbResponds && c.relay.audited.Load()).Series("incomplete_items",
+			"Items that lacked one of their two rows at the last audit, by the missing row: delivery (in weir.deliveries, "+
+				"so the item is never sent), intent (in weir.outbox, so there is nothing to send).", "missing")
+		incomplete(float64(s.Halves.Unstaged), "delivery")
+		incomplete(float64(s.Halves.Orphaned), "intent")
 		forgotten := m.Series("forgotten_slot_retained_bytes",
 			"Bytes of write-ahead log that the server keeps for a slot that a relay created under another name "+
 				"and that nobody reads, by slot.", "slot")
@@ -54,19 +53,19 @@ func (c *collector) metrics(s Status) metric.Scraped {
 			forgotten(float64(slot.RetainedBytes), slot.Name)
 		}
 		collectTroubles(m, s)
-		collectLanes(m, s.Lanes, reads)
-		c.counts(m, s, reads)
-		c.stream(m.If(s.Stream != nil), cmp.Or(s.Stream, &replication.Status{}), reads)
+		collectLanes(m, s.Lanes, dbResponds)
+		c.counts(m, s, dbResponds)
+		c.stream(m.If(s.Stream != nil), cmp.Or(s.Stream, &replication.Status{}), dbResponds)
 	}
 }
 
-func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
+func collectLanes(m metric.Scrape, lanes []LaneStatus, dbResponds bool) {
 	oldest := m.Series("oldest_open_age_seconds",
-		"The lag of delivery: seconds that the oldest event has waited, as a due row of an outbox table, as overdue "+
-			"usage of a meter whose every is under a minute, and as an open item, by exporter; 0 if none waits. "+
+		"The lag of delivery: seconds that the oldest unsent event has waited, by exporter; 0 if none waits. This includes "+
+			"its time as a due row of an outbox table, or as overdue raw usage of a meter whose setting every is under a minute. "+
 			"Usage that is held on purpose doesn't count.", "exporter")
 	attention := m.Series("attention_items",
-		"Items that wait for a person and aren't abandoned, among the latest 10,000, by exporter and state.",
+		"Items in the dead-letter queue, which wait for your decision, among the latest 10,000, by exporter and state.",
 		"exporter", "state")
 	window := m.Series("lane_concurrency_limit",
 		"Limit on concurrent calls to the provider, as adapted by the lane, by exporter.", "exporter")
@@ -74,23 +73,23 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 		"1 while the lane claims no items, else 0, by exporter and reason: unreachable (no answer, or server errors),"+
 			" unauthorized, rate_limited, halted, operator (weir pause).", "exporter", "reason")
 	bills := m.Series("lane_bills",
-		"1 if the lane's items are billed, else 0, by exporter. A pause of such a lane mutes no alert.", "exporter")
+		"1 if the lane's items are billed, else 0, by exporter. Pausing a lane that bills mutes no alert.", "exporter")
 	halting := m.Series("lane_halting_item",
 		"The id of the item that blocks a lane with stop_the_line, by exporter; absent if there is none.",
 		"exporter")
 	isolated := m.Series("isolated_keys",
-		"Keys, such as one customer on one meter, whose items wait because the provider fails on them, by "+
-			"exporter.", "exporter")
+		"Customers (counted once for each meter) or ordering keys whose calls keep failing, so that their items "+
+			"are retried separately, by exporter.", "exporter")
 	elsewhere := m.Series("sent_elsewhere_total",
 		"Items that the provider had before any relay of this database sent them, by exporter. Above 0, "+
 			"another database has items with the same identities, or a copy bills too.", "exporter")
 	held := m.Series("lane_claimed_items",
 		"Items that the lane has claimed and not yet delivered, by exporter.", "exporter")
 	queue := m.Series("lane_queue_items",
-		"Items in the lane's wake queue, by exporter and kind: ready to be claimed, or timer until they are"+
-			" due.", "exporter", "kind")
+		"Items that the lane has queued in memory, by exporter and kind: ready (can be claimed now), timer (not due yet).",
+		"exporter", "kind")
 	sweeping := m.Series("lane_sweep_pending",
-		"1 while the lane has a sweep of the table to do, else 0, by exporter.", "exporter")
+		"1 while the lane still has to search the table for due items (a sweep), else 0, by exporter.", "exporter")
 	for _, l := range lanes {
 		if l.OldestSeconds != nil {
 			oldest(*l.OldestSeconds, l.Name)
@@ -101,7 +100,7 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 		window(float64(l.Window), l.Name)
 		bills(metric.Flag(l.Bills), l.Name)
 		for _, reason := range []string{schedule.Unreachable, schedule.Unauthorized, schedule.RateLimited, Halted, control.Paused} {
-			if reason != Halted || reads { // only the database knows of a halt
+			if reason != Halted || dbResponds { // only the database shows whether a lane is halted
 				paused(metric.Flag(l.Paused == reason), l.Name, reason)
 			}
 		}
@@ -117,16 +116,16 @@ func collectLanes(m metric.Scrape, lanes []LaneStatus, reads bool) {
 	}
 }
 
-// counts has zeros for lanes without items, since absent means unknown.
-func (c *collector) counts(m metric.Scrape, s Status, reads bool) {
+// counts reports the number of items in each state. A lane without items gets zeros, since an absent gauge means unknown.
+func (c *collector) counts(m metric.Scrape, s Status, dbResponds bool) {
 	streams := s.Stream != nil && s.Stream.Mode == replication.Streaming
 	m.Value("streaming", metric.Flag(streams),
-		"1 while this relay streams, 0 while it stands by or polls.")
+		"1 while this relay reads the WAL, 0 while it stands by or polls.")
 	items := m.Series("items",
-		"Items in the outbox, by exporter and state. Every relay has them, and the one that streams has "+
-			"them first.", "exporter", "state")
+		"Items in the outbox, by exporter and state. Every relay reports them, and the one that reads the WAL "+
+			"has the newest counts.", "exporter", "state")
 	age := m.Series("items_age_seconds",
-		"Seconds since the counts of weir_items were right. On the relay that streams, this is its lag.")
+		"Seconds since the counts of weir_items were last accurate. On the relay that reads the WAL, this is its lag.")
 	written := m.Series("checkpoint_age_seconds",
 		"Seconds since the checkpoint was last written. An idle relay writes none.")
 	lag := m.Series("checkpoint_lag_bytes",
@@ -142,14 +141,14 @@ func (c *collector) counts(m metric.Scrape, s Status, reads bool) {
 		written(max(0, time.Since(s.Checkpoint.WrittenAt).Seconds()))
 		lag(float64(s.Checkpoint.LSN - s.Checkpoint.Confirmed))
 		drift(float64(s.Checkpoint.Drift))
-	case reads && taken != nil:
+	case dbResponds && taken != nil:
 		counts = taken.counts.Clone()
 		age(time.Since(taken.at).Seconds())
 	default:
 		return
 	}
 	for _, l := range s.Lanes {
-		counts.Name(l.Name) // adds it
+		counts.Name(l.Name) // adds the lane if it is missing
 	}
 	for exporter, tally := range counts {
 		for i, n := range tally {
@@ -158,7 +157,8 @@ func (c *collector) counts(m metric.Scrape, s Status, reads bool) {
 	}
 }
 
-// collectTroubles has a series for every step, even if it works: an alert needs the series from before the trouble.
+// collectTroubles reports a series for every step, even for one that works: an alert needs the series to exist before
+// the step fails.
 func collectTroubles(m metric.Scrape, s Status) {
 	trouble := m.Series("trouble",
 		"1 while a step of the relay's work with the database fails, else 0, by exporter and step. Steps of"+
@@ -187,12 +187,12 @@ func collectTroubles(m metric.Scrape, s Status) {
 	}
 }
 
-func (c *collector) stream(m metric.Scrape, s *replication.Status, reads bool) {
-	// A stream from a server that hangs is as quiet as one that has caught up.
-	known := reads || s.LagSeconds > 0
+func (c *collector) stream(m metric.Scrape, s *replication.Status, dbResponds bool) {
+	// A server that hangs sends nothing, which looks like a lag of 0. So trust a 0 only while the database responds.
+	known := dbResponds || s.LagSeconds > 0
 	m.If(known && s.Mode == replication.Streaming).Value("replication_lag_bytes", float64(s.LagBytes),
 		"Bytes of write-ahead log that the server has written and the relay has not yet read.")
-	// Before its first connection, a relay knows no lag.
+	// The lag is unknown until the relay has connected once.
 	known = known && (s.Mode != replication.Connecting || s.Reconnects > 0)
 	m.If(known).Value("replication_lag_seconds", s.LagSeconds,
 		"Age of the oldest position in the write-ahead log that the stream hasn't passed; 0 if there is "+
@@ -207,7 +207,7 @@ func (c *collector) stream(m metric.Scrape, s *replication.Status, reads bool) {
 	}
 	m = m.If(time.Since(s.SlotAt) <= 3*c.relay.checkEvery()+timeout.Check)
 	m.Value("slot_active", metric.Flag(s.Slot.Active),
-		"1 while somebody streams from the slot, else 0.")
+		"1 while a process reads from the replication slot, else 0.")
 	m.Value("slot_retained_bytes", float64(s.Slot.RetainedBytes),
 		"Bytes of write-ahead log that the server keeps on disk for the slot.")
 	status := m.Series("slot_wal_status",

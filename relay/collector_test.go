@@ -136,7 +136,7 @@ func TestGaugesOfAStatus(t *testing.T) {
 		Lanes:      []LaneStatus{{Name: "line", Order: machine.StopTheLine, OldestSeconds: &oldest, Sweeping: true}},
 	}
 	c, registry := &collector{&Relay{}}, prometheus.NewRegistry()
-	c.relay.compared.Store(true)
+	c.relay.audited.Store(true)
 	c.relay.stateCounts.Store(&stateCounts{counts: machine.Counts{}})
 	s.Forgotten = []checkpoint.ForgottenSlot{{Name: "old", RetainedBytes: 10}}
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) { c.metrics(s).Collect(out) }))

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/connect"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/host"
 	providers "github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/machine"
@@ -204,14 +205,17 @@ func (c LaneConfig) validate(p machine.Policy) error {
 	limits := c.Exporter.Limits()
 	switch {
 	case c.Horizon != 0 && c.Horizon <= p.Lease:
-		return fmt.Errorf("relay: lane %s: the horizon is %v, but the lease ends after %v: lengthen the horizon or shorten the lease", c.Name, c.Horizon, p.Lease)
+		return fmt.Errorf("relay: lane %s: the horizon is %s, but the lease ends after %s: "+
+			"lengthen the horizon or shorten the lease",
+			c.Name, units.Duration(c.Horizon), units.Duration(p.Lease))
 	case limits.Concurrency < 1 || limits.Batch < 1 || limits.Timeout <= 0:
 		return fmt.Errorf("relay: lane %s: limits %+v: calls, batch and timeout must be above zero", c.Name, limits)
 	case limits.Rate < 0:
 		return fmt.Errorf("relay: lane %s: limits %+v: the rate must not be below zero; zero is no bound", c.Name, limits)
 	case limits.Timeout >= p.Lease:
-		return fmt.Errorf("relay: lane %s: a call may take %v, but the lease ends after %v, and another relay would send too: lengthen the lease or shorten the timeout",
-			c.Name, limits.Timeout, p.Lease)
+		return fmt.Errorf("relay: lane %s: a call may take %s, but the lease ends after %s, "+
+			"and another relay would send too: lengthen the lease or shorten the timeout",
+			c.Name, units.Duration(limits.Timeout), units.Duration(p.Lease))
 	}
 	return nil
 }

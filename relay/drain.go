@@ -97,7 +97,7 @@ func (d *drain) run(ctx context.Context, grace time.Duration) {
 	// All calls have failed, but they were too few to open the circuit breaker.
 	if d.err == nil && result.Accepted == 0 && result.Retried > 0 {
 		if f := d.status().LastFailure; f != nil && f.At.After(began) {
-			d.err = fmt.Errorf("the provider has taken no item (%s): they wait for the next run", f.Code)
+			d.err = fmt.Errorf("the provider has taken no item (%s): the items wait for the next run", f.Code)
 		}
 	}
 	d.result, d.err = result, errors.Join(d.err, err)
@@ -247,7 +247,7 @@ func (d *drain) permitted(ctx context.Context) (*machine.Store, error) {
 		return nil, d.heldError(ctx, why)
 	}
 	if d.trouble.fails(d.name, StepSettle) {
-		return nil, errors.New("outcomes can't be written: see the log")
+		return nil, errors.New("the outcomes of sent items can't be saved in the database: see the relay's log")
 	}
 	store := d.withHorizon(d.home.Current())
 	if store == nil {

@@ -131,7 +131,7 @@ func TestDrainSaysWhyItemsAreLeft(t *testing.T) {
 		"context canceled": func(_ *testing.T, _ *pgtest.DB, p *provider, stop func()) {
 			p.during = func(context.Context, []machine.Item) { stop() }
 		},
-		"correct the settings of one of them": func(t *testing.T, db *pgtest.DB, _ *provider, _ func()) { // relays that would send to different places
+		"give both relays the same destination": func(t *testing.T, db *pgtest.DB, _ *provider, _ func()) { // relays that would send to different places
 			other := build(t, db.URL(), placed{newProvider(), map[string]string{"url": "there"}}, func(c *Config) { c.Owner = "other" })
 			if err := other.peers.Report(t.Context()); err != nil {
 				t.Fatal(err)

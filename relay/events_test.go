@@ -80,7 +80,7 @@ func TestObserversAgree(t *testing.T) {
 		agree(fmt.Sprint("activity of ", kind), 2, int(status.Activity.Outcomes[kind]))
 		metric(fmt.Sprint("weir_settled_items_total stripe ", settled.state), settled.items)
 		agree(fmt.Sprint("OnSettled of ", kind), settled.items, hooks.with(fmt.Sprintln(kind, "became", settled.state)))
-		agree(fmt.Sprint("log lines of ", kind), settled.notices, log.with(fmt.Sprintf(`"items wait for a person" lane=stripe state=%s code=other`, settled.state)))
+		agree(fmt.Sprint("log lines of ", kind), settled.notices, log.with(fmt.Sprintf(`"items wait for your decision in the dead-letter queue" lane=stripe state=%s code=other`, settled.state)))
 	}
 	metric("weir_stale_writes_total stripe", 1)
 	agree("stale outcomes in the activity", 1, int(status.Activity.Stale))

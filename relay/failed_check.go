@@ -12,7 +12,7 @@ import (
 // sending the item.
 
 // keptBackByCheck begins the detail of such an outcome.
-const keptBackByCheck = "not sent this time, since the provider failed a check without an item"
+const keptBackByCheck = "not sent this time, since weir's test request to the destination failed"
 
 // keptBack returns the outcome of an item that wasn't sent because the check had this outcome.
 func keptBack(check exporter.Outcome) exporter.Outcome {

@@ -43,7 +43,8 @@ func (r *Relay) homeJob() job.Job {
 		case r.home.Current() != nil: // the copy is known, so the relay keeps sending
 			r.trouble.failed(r.log, "", StepAttend, "weir.home not updated; a restore now would leave more items uncertain", err)
 		default:
-			r.trouble.failed(r.log, "", StepHome, "nothing is sent until the database's history is known", err)
+			r.trouble.failed(r.log, "", StepHome, "nothing is sent until weir can tell whether this database is the "+
+				"original or a copy", err)
 		}
 	})
 }

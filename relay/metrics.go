@@ -44,19 +44,25 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		return h
 	}
 	m := &metrics{
-		wakes:        counter("wakes_total", "Wakes that lanes received, one an item, by source: insert, update.", "source"),
-		claims:       counter("claims_total", "Items claimed, by exporter and by source: wake, sweep.", "exporter", "source"),
-		takeovers:    counter("takeovers_total", "Items claimed after their lease had expired, by exporter and result: requeued to be sent again, or given_up as uncertain, since their attempts or their horizon had run out.", "exporter", "result"),
-		batch:        histogram("claim_batch_size", "Items in one claim, over claims that found any, by exporter.", prometheus.ExponentialBuckets(1, 2, 11), "exporter"),
-		unseen:       counter("wakes_missed_total", "Wakes whose item could not be claimed yet: not visible, locked, or behind another item. Each is retried. By exporter.", "exporter"),
-		sweeps:       counter("sweeps_total", "Completed sweeps of the table, by exporter.", "exporter"),
-		commitToSend: histogram("commit_to_send_seconds", "Seconds from an event's commit to its first send, including its wait in an outbox table, by exporter. A call that provably delivered nothing is no send.", waitBuckets, "exporter"),
-		deliveries:   counter("deliveries_total", "Outcomes of attempts to deliver an item, by exporter and outcome: accepted, retry, uncertain, rejected, quarantined.", "exporter", "outcome"),
-		codes:        counter("outcome_codes_total", "Outcomes of attempts that have a code, as in last_error, by exporter, outcome and code. Codes that the exporter doesn't list count as other.", "exporter", "outcome", "code"),
-		duration:     histogram("delivery_duration_seconds", "Seconds that one call to the provider took, by exporter.", latencies, "exporter"),
-		settled:      counter("settled_items_total", "Items whose outcome was saved, by exporter and by the state that they moved to.", "exporter", "state"),
-		stale:        counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or finished, by exporter.", "exporter"),
-		rateWait:     counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
+		wakes: counter("wakes_total", "Wake-ups that lanes received, one for each new or changed item, by source: "+
+			"insert, update.", "source"),
+		claims: counter("claims_total", "Items claimed, by exporter and by source: wake, sweep.", "exporter", "source"),
+		takeovers: counter("takeovers_total", "Items claimed after their lease had expired, by exporter and result: "+
+			"requeued to be sent again, or given_up as uncertain, since they had no attempts left or their deduplication "+
+			"window had passed.", "exporter", "result"),
+		batch: histogram("claim_batch_size", "Items in one claim, over claims that found any, by exporter.", prometheus.ExponentialBuckets(1, 2, 11), "exporter"),
+		unseen: counter("wakes_missed_total", "Wake-ups whose item could not be claimed yet: not visible, locked, "+
+			"or behind another item. Each is retried. By exporter.", "exporter"),
+		sweeps: counter("sweeps_total", "Completed searches of the table for due items (sweeps), by exporter.", "exporter"),
+		commitToSend: histogram("commit_to_send_seconds", "Seconds from an event's commit to its first send, "+
+			"including its wait in an outbox table, by exporter. A call that certainly delivered nothing doesn't count "+
+			"as a send.", waitBuckets, "exporter"),
+		deliveries: counter("deliveries_total", "Outcomes of attempts to deliver an item, by exporter and outcome: accepted, retry, uncertain, rejected, quarantined.", "exporter", "outcome"),
+		codes:      counter("outcome_codes_total", "Outcomes of attempts that have a code, as in last_error, by exporter, outcome and code. Codes that the exporter doesn't list count as other.", "exporter", "outcome", "code"),
+		duration:   histogram("delivery_duration_seconds", "Seconds that one call to the provider took, by exporter.", latencies, "exporter"),
+		settled:    counter("settled_items_total", "Items whose outcome was saved, by exporter and by the state that they moved to.", "exporter", "state"),
+		stale:      counter("stale_writes_total", "Outcomes that came too late, because their items had been claimed again or finished, by exporter.", "exporter"),
+		rateWait:   counter("rate_limit_wait_seconds_total", "Seconds that the lane has waited for its own rate limit, by exporter.", "exporter"),
 	}
 	return m, all.Register(reg)
 }

@@ -45,8 +45,10 @@ func (n *notices) on(e event) {
 		n.duplicates(e.items, e.outcomes, e.at)
 	case callJudged:
 		if e.Isolated {
-			n.log.Warn("key isolated, since the provider fails for it", "item", e.items[0].ID, "tenant", e.items[0].TenantKey,
-				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "its items wait and keep their attempts; all others are sent",
+			n.log.Warn("calls for one customer or ordering key keep failing; its items are retried separately",
+				"item", e.items[0].ID, "tenant", e.items[0].TenantKey,
+				"code", e.Cause.Code, "detail", e.Cause.Detail, "hint", "these items use up no attempts while they wait; "+
+					"all other items are sent",
 				"problem", delivery.Failing.Code)
 		}
 		n.failure(e)
@@ -61,10 +63,12 @@ func (n *notices) on(e event) {
 		}
 	case outcomesLate:
 		n.log.Warn("late outcomes discarded", "items", int(e),
-			"hint", "their items were claimed again or finished since; if this happens often, lengthen the lease",
+			"hint", "these items were claimed again or finished before the result of their call was saved; "+
+				"if this happens often, raise policy.lease",
 			"problem", delivery.StaleOutcomes.Code)
 	case outcomesLost:
-		n.log.Warn("outcomes dropped, since the database is another copy now", "items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
+		n.log.Warn("the outcomes of sent items weren't saved, because the database was failed over or restored",
+			"items", int(e), "hint", "items that are still leased here are sent again, under the same identifiers")
 	case laneResumed:
 		n.pause(schedule.News{Was: string(e)}, false, time.Now())
 	case laneChecked:
@@ -118,7 +122,8 @@ func (n *notices) logParked(kind parkReason, s *parkedCount, now time.Time) {
 	if s.items == 0 || now.Sub(s.loggedAt) < itemWarningEvery {
 		return
 	}
-	n.log.Warn("items wait for a person", "state", kind.state, "code", kind.code, "items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
+	n.log.Warn("items wait for your decision in the dead-letter queue", "state", kind.state, "code", kind.code,
+		"items", s.items, "item", s.last, "hint", "weir show says why, and what to do",
 		"problem", problem.Codes(delivery.Queued, delivery.AlsoQueued))
 	s.loggedAt, s.items = now, 0
 }
@@ -184,7 +189,8 @@ func (n *notices) logPause(reason, code, detail string, now time.Time) {
 	}
 	n.pauses[reason] = now
 	n.paused = true
-	n.log.Warn("lane can't send", "reason", reason, "code", code, "detail", detail, "hint", "its items wait and keep their attempts",
+	n.log.Warn("lane can't send", "reason", reason, "code", code, "detail", detail,
+		"hint", "its items wait, and use up no attempts",
 		"problem", delivery.CantSend.Code)
 }
 
@@ -248,9 +254,10 @@ const windowKind = "window"
 // it, so the hint can name the cause only for items that weir itself has made from raw usage.
 func sentElsewhereHint(kind string) string {
 	if kind == windowKind {
-		return "the other database counts the same tenant, as a copy does: let only one of them bill it"
+		return "another database, perhaps a copy of this one, counts this tenant's usage too: let only one of them bill the tenant"
 	}
-	return "only the first is billed: look for this item's subject_ref in your other databases, and see weir status"
+	return "only the item that arrived first is billed: look for this item's subject_ref in your other databases, " +
+		"and see weir status"
 }
 
 // sentElsewhere returns how many items another database had sent first, since the relay was started.

@@ -23,11 +23,17 @@ func handedBack(delay time.Duration, why string) exporter.Outcome {
 	}
 }
 
-// exhausted returns the outcome of an item that must not be sent again.
+// exhausted returns the outcome of an item that must not be sent again. why is a result of whyExhausted.
 func exhausted(why string) exporter.Outcome {
+	switch why {
+	case "horizon":
+		why = "its deduplication window (horizon) has passed"
+	case "attempts":
+		why = "it has used up its attempts"
+	}
 	return exporter.Outcome{
 		Kind: exporter.Uncertain, Health: exporter.NotCalled, Code: "exhausted",
-		Detail: "no further attempt is allowed (" + why + "), and nobody knows whether it arrived",
+		Detail: "the item may or may not have arrived, and weir won't send it again, because " + why,
 	}
 }
 

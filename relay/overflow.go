@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/internal/delivery/timeout"
@@ -146,7 +147,8 @@ func (o *overflow) handBack() {
 			delay = max(pause, schedule.FirstPause)
 		}
 		w.item.FirstAttempt = w.item.Untried
-		o.sender.finishUnsent(w.item, handedBack(delay, "its route is the provider's stream, which takes nothing now"))
+		o.sender.finishUnsent(w.item, handedBack(delay, "not sent yet, because the item was to go by the provider's meter "+
+			"event stream, which takes no events now"))
 	}
 }
 
@@ -227,7 +229,7 @@ func (o *overflow) send(batch []streamedItem) {
 	hangs := time.AfterFunc(overflowHangsAfter, func() {
 		defer crash.End()
 		if o.answered.get().Before(began) {
-			o.close("no response in "+overflowHangsAfter.String(), 0)
+			o.close("no response in "+units.Duration(overflowHangsAfter), 0)
 		}
 	})
 	outcomes := s.deliverTo(calling, o.stream, items)

@@ -156,7 +156,7 @@ func (o *overflow) record(ctx context.Context, l *lapse) (complete bool) {
 			return false
 		}
 		if items > 0 {
-			o.sender.log.Warn("the provider's stream may have dropped items; its sums will tell",
+			o.sender.log.Warn("the provider's stream may have dropped items; weir will check them against the provider's sums",
 				"meter", l.Names[0], "items", items, "cause", l.Cause.Code)
 		}
 	}

@@ -66,7 +66,7 @@ func (l *lane) pass(ctx context.Context, limit int) (PassResult, error) {
 		return PassResult{}, fmt.Errorf("relay: lane %s: %s", l.name, why)
 	}
 	if _, err := l.sender.old.ClearNow(ctx); err != nil {
-		l.log.Warn("old items not cleared", "error", err)
+		l.log.Warn("old items couldn't be checked against the provider's sums", "error", err)
 	}
 	c := claimed{lease: l.claimer.newLease()}
 	c.pass = true

@@ -37,14 +37,15 @@ type Relay struct {
 
 	scraped     atomic.Int64                // Unix time of the latest scrape
 	stateCounts atomic.Pointer[stateCounts] // for the metrics while the relay doesn't read the WAL; nil if unknown
-	compared    atomic.Bool                 // the latest audit for incomplete items has succeeded
+	audited     atomic.Bool                 // the latest audit for incomplete items has succeeded
 
 	mu         sync.Mutex
 	incomplete HalvesStatus
 	forgotten  []checkpoint.ForgottenSlot
 }
 
-// stateCounts has the counts of items by state, for a relay that doesn't read the WAL and so can't maintain them itself.
+// stateCounts is a snapshot of the number of items in each state. A relay that doesn't read the WAL needs one for its
+// metrics, since it can't keep the counts up to date itself.
 type stateCounts struct {
 	counts machine.Counts
 	at     time.Time // when the counts were accurate

@@ -90,13 +90,13 @@ func (s *sender) send(ctx context.Context, c claimed) (deferred time.Duration) {
 // withhold returns the outcome of a claimed item that must not be sent now.
 func (s *sender) withhold(it *machine.Item) (_ exporter.Outcome, withheld bool) {
 	if it.Barred != "" {
-		const why = "an earlier item has its identity, and was sent"
+		const why = "this item repeats an earlier one with the same identity, which was already sent"
 		return exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: it.Barred, Detail: why}, true
 	}
 	// Never hand back an unrepeatable item: that would erase the only sign that its earlier lease had expired.
 	if !s.unrepeatable(it) {
 		if it.Unread {
-			return handedBack(0, "the payloads before it fill the relay's memory"), true
+			return handedBack(0, "not sent yet, because the payloads of earlier items fill the relay's memory"), true
 		}
 		if outcome, held := s.old.Holds(it); held {
 			return outcome, true
@@ -114,7 +114,7 @@ func (s *sender) unrepeatable(it *machine.Item) bool { return s.limits.Once && i
 // whyExhausted returns why a claimed item must never be sent again, or "".
 func (s *sender) whyExhausted(it *machine.Item) string {
 	if s.unrepeatable(it) {
-		return "repeat is false"
+		return "the lane has repeat: false, and the item's lease expired during an attempt"
 	}
 	return it.Exhausted(s.store.Policy())
 }
@@ -173,7 +173,7 @@ func (s *sender) stop() {
 	s.stopping.Store(true)
 	s.overflow.stop()
 	for _, waiting := range s.keys.drain() {
-		s.handBack(waiting, 0, "the relay is shutting down")
+		s.handBack(waiting, 0, "not sent yet, because the relay was shutting down")
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // This file makes a lane's calls to its exporter. For a billing provider, it also cancels calls that hang.
 
 // errOvertaken is the cause with which a call is cancelled if it hangs while later calls get responses.
-var errOvertaken = errors.New("no response, while later calls had theirs")
+var errOvertaken = errors.New("this call got no response, although later calls did")
 
 // lateDelay is the delay of an item that was handed back because its lease was about to end. Without a delay, the same
 // could happen again at once.
@@ -64,7 +64,8 @@ func (s *sender) tooLate(ctx context.Context, on lease) bool {
 }
 
 func lateOutcomes(items int) []exporter.Outcome {
-	return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "its lease was about to end before it was sent")}, items)
+	return slices.Repeat([]exporter.Outcome{handedBack(lateDelay, "not sent yet, because the relay's lease on the item was "+
+		"about to expire")}, items)
 }
 
 // endCall finalizes the outcomes of a call, and tells the observers.
@@ -203,11 +204,11 @@ func (s *sender) deliverTo(ctx context.Context, e exporter.Exporter, items []mac
 	}()
 	outcomes = e.Deliver(ctx, items)
 	if len(outcomes) != len(items) {
-		return unknown(codeBadAnswer, fmt.Sprintf("%d outcomes for %d items", len(outcomes), len(items)))
+		return unknown(codeBadAnswer, fmt.Sprintf("the exporter returned %d outcomes for %d items", len(outcomes), len(items)))
 	}
 	for i := range outcomes {
 		if k := outcomes[i].Kind; k == 0 || k > exporter.Quarantined {
-			outcomes[i] = unknown(codeBadAnswer, fmt.Sprintf("outcome of kind %d", k))[0]
+			outcomes[i] = unknown(codeBadAnswer, fmt.Sprintf("the exporter returned an outcome of the unknown kind %d", k))[0]
 		}
 		if s.ordered() && items[i].Attempts < s.store.Policy().MaxAttempts {
 			outcomes[i] = outcomes[i].InOrder()

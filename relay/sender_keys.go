@@ -52,7 +52,7 @@ func (s *sender) sendByKey(ctx context.Context, items []machine.Item, on lease, 
 	for i, it := range items {
 		h := claimedItem{lease: on, item: it}
 		if i >= withSlots && !s.awaitSlot(ctx, until) {
-			s.handBack(h, 0, "the calls before it have failed, or become slow")
+			s.handBack(h, 0, "not sent yet, because earlier calls failed or were slow")
 			continue
 		}
 		key, first, delay := s.admitOrQueue(ctx, h)
@@ -83,7 +83,7 @@ func (s *sender) admitOrQueue(ctx context.Context, h claimedItem) (key string, f
 	if h.item.Follows != 0 {
 		deferred = 0 // the item is in a run; its delay is worked out at its next claim
 	}
-	s.handBack(h, deferred, "others with its key are in flight")
+	s.handBack(h, deferred, "not sent yet, because other items of this customer or ordering key were being sent")
 	return key, false, deferred
 }
 
@@ -131,7 +131,7 @@ func (s *sender) nextOfKey(key string, took time.Duration, yields bool) (_ claim
 		case !more:
 			return claimedItem{}, false
 		case yields:
-			s.handBack(next, 0, "the call before it has failed, or the lane can't send")
+			s.handBack(next, 0, "not sent yet, because the previous call failed, or the lane can't send")
 		case s.admits(key, &next):
 			return next, true
 		}
@@ -148,7 +148,7 @@ func (s *sender) admits(key string, h *claimedItem) bool {
 		delay = s.flow.Admit(key, time.Now())
 	}
 	if delay > 0 {
-		s.handBack(*h, delay, "the provider fails for its key or tenant")
+		s.handBack(*h, delay, "not sent yet, because calls for this customer, ordering key or tenant keep failing")
 	}
 	return delay == 0
 }

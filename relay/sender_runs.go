@@ -61,7 +61,7 @@ func (s *sender) linkRuns(ready []machine.Item, now time.Time) (_ []machine.Item
 		}
 		linked[it.ID] = it
 	}
-	s.handBackBehind(loose, "an item before it in its line can't be sent now")
+	s.handBackBehind(loose, "not sent yet, because an earlier item with the same order_key can't be sent now")
 	return ready[:n], r
 }
 
@@ -112,11 +112,12 @@ func (s *sender) concludeRuns(items []machine.Item, outcomes []exporter.Outcome,
 	}
 	s.finish(items, outcomes)
 	s.handBackBehind(broken, whyBroken)
-	s.handBackBehind(cut, "its run has had its time, or the lane can't send or is stopping")
+	s.handBackBehind(cut, "not sent yet, because earlier items with the same order_key took too long, "+
+		"or the lane can't send or is stopping")
 	return next
 }
 
-const whyBroken = "an item before it in its line wasn't accepted"
+const whyBroken = "not sent yet, because an earlier item with the same order_key wasn't accepted"
 
 // waiveAttempt changes the outcome of an item whose predecessor in the same batch has failed. The item's attempt
 // doesn't count, and it is due as soon as it is first in its line. If it may have arrived, its horizon still begins.

@@ -50,7 +50,8 @@ func (s *settler) recordAttempts(ctx context.Context, store *machine.Store, batc
 	defer cancel()
 	err := store.Note(ctx, s.name, attempts)
 	if err != nil && !s.attempts.failing {
-		s.log.Warn("attempts not recorded", "error", err, "hint", "items are delivered all the same, but weir show may lack attempts; run weir doctor")
+		s.log.Warn("attempts not recorded", "error", err, "hint", "items are still delivered, "+
+			"but weir show may not list all their attempts; run weir doctor")
 	}
 	s.attempts.failing = err != nil
 	if locks.IsLocked(err) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/control"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/replication"
@@ -171,7 +172,7 @@ const Halted = "halted"
 func (s *LaneStatus) Standstill() string {
 	switch {
 	case s.HaltedBy != 0:
-		return fmt.Sprintf("is blocked by item %d, which needs a person: weir show %[1]d", s.HaltedBy)
+		return fmt.Sprintf("is blocked by item %d, which waits for your decision: weir show %[1]d", s.HaltedBy)
 	case s.Paused == control.Paused:
 		return "is paused by a person: weir resume " + s.Name
 	case s.Paused == "":
@@ -213,8 +214,9 @@ func (r *Relay) Health() error {
 	}
 	for _, l := range r.lanes {
 		if s := l.status(); s.Stuck(time.Now()) {
-			return fmt.Errorf("lane %s has made no progress for %v, with %d items ready, %d claimed and %d outcomes unsaved: see the log; the database may be unreachable",
-				s.Name, time.Since(s.Progress).Round(time.Second), s.Ready, s.Held, s.Unsettled)
+			return fmt.Errorf("lane %s has made no progress for %s, with %d items ready, "+
+				"%d claimed and %d outcomes unsaved: see the relay's log; the database may be unreachable",
+				s.Name, units.Age(time.Since(s.Progress).Round(time.Second)), s.Ready, s.Held, s.Unsettled)
 		}
 	}
 	return nil

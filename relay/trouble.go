@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Step is a part of the relay's work that can fail for a long time.
@@ -44,7 +45,7 @@ var stepWork = map[Step]string{
 	StepSettle: "recording outcomes", StepPlace: "agreeing on the destination with other relays", StepLook: "reading items",
 	StepHome: "identifying the database", StepStage: "checking the outbox's trigger", StepStream: "reading the WAL",
 	StepCheckpoint: "saving the WAL position", StepRelays: "reporting to other relays", StepSchema: "checking the schema",
-	StepClock: "checking the clock", StepAttend: "recording that a relay works here", StepRow: "updating some items",
+	StepClock: "checking the clock", StepAttend: "recording that a relay uses this database", StepRow: "updating some items",
 }
 
 // Work returns a description of the step for messages, including its name.
@@ -82,7 +83,7 @@ type Trouble struct {
 }
 
 func (t Trouble) String() string {
-	text := fmt.Sprintf("%s has failed for %v: %s", t.Step.Work(), time.Since(t.Since).Round(time.Second), t.Error)
+	text := fmt.Sprintf("%s has failed for %s: %s", t.Step.Work(), units.Age(time.Since(t.Since).Round(time.Second)), t.Error)
 	if t.Lane != "" {
 		text = "lane " + t.Lane + ": " + text
 	}

@@ -75,7 +75,7 @@ func (u *unreadSources) report(source string, stalled bool) {
 	u.stalled[source] = stalled
 	switch {
 	case stalled && !wasStalled:
-		u.Log.Warn("nobody has read this source for five minutes, and an embedded relay doesn't: its rows aren't sent",
+		u.Log.Warn("this source's rows aren't sent: an embedded relay doesn't read them, and no other relay has for five minutes",
 			"source", source, "fix", "start weir run; docs/relay/exporters.md shows how to build it with your exporter")
 	case !known:
 		u.Log.Info("an embedded relay doesn't read this source: its rows become items only while weir run is running",

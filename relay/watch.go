@@ -50,7 +50,7 @@ func (r *Relay) watch() job.Job {
 		Name:    "audit/items",
 		Problem: job.Overdue,
 		Run:     w.check,
-		Failure: "items not audited; delivery doesn't need it",
+		Failure: "the regular audit of the items has failed, which doesn't affect delivery",
 		Pause:   func() time.Duration { return w.every - time.Since(w.began) },
 	}
 }
@@ -123,13 +123,13 @@ func (r *Relay) supervise() {
 		return
 	}
 	if err := r.counter.Failed(); err != nil && r.streaming() == nil {
-		r.trouble.failed(r.log, "", StepCheckpoint, "the checkpoint can't be written, so the server keeps its log", err)
+		r.trouble.failed(r.log, "", StepCheckpoint, "the checkpoint can't be written, so the server keeps WAL", err)
 	} else {
 		r.trouble.works(r.log, "", StepCheckpoint)
 	}
 	switch s := r.stream.Status(); s.Mode {
 	case replication.Failing:
-		r.trouble.failed(r.log, "", StepStream, "the log can't be read; polling instead", errors.New(s.Reason))
+		r.trouble.failed(r.log, "", StepStream, "the WAL can't be read; polling instead", errors.New(s.Reason))
 	case replication.Streaming, replication.Standby, replication.Creating, replication.Polling:
 		r.trouble.works(r.log, "", StepStream)
 	}

@@ -109,7 +109,8 @@ func (c Config) Validate() error {
 	wrong.Check(publicationName.MatchString(c.Publication), "publication",
 		"%s is not a publication name: use a to z, 0 to 9 and _, no digit first, at most 63 characters", c.Publication)
 	wrong.Check(c.StatusInterval >= 10*time.Millisecond, "status_interval", "%v: must be at least 10ms", c.StatusInterval)
-	wrong.Check(c.WalSenderTimeout >= 100*time.Millisecond, "wal_sender_timeout", "%v: must be at least 100ms; without one a dead process keeps the slot", c.WalSenderTimeout)
+	wrong.Check(c.WalSenderTimeout >= 100*time.Millisecond, "wal_sender_timeout", "%v: must be at least 100ms; "+
+		"without this timeout, a dead process keeps the slot", c.WalSenderTimeout)
 	wrong.Check(c.MaxRetainedWAL >= 0, "max_retained_wal", "%d: must be more than 0, or 0 for no limit", c.MaxRetainedWAL)
 	wrong.Check(c.BackoffMin > 0 && c.BackoffMax >= c.BackoffMin, "BackoffMin", "%v: must be more than 0, and no more than BackoffMax (%v)", c.BackoffMin, c.BackoffMax)
 	wrong.Positive("FlushTimeout", c.FlushTimeout)

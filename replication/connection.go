@@ -82,7 +82,7 @@ func (c *connection) identify(ctx context.Context) (Source, error) {
 	switch {
 	case pgerr.State(err) == syntaxError:
 		return Source{}, permanent(errors.New("identify system: the other end takes no replication commands"),
-			"a pooler may stand between: point the replication URL straight at the server")
+			"the URL may lead to a pooler: point the replication URL straight at the server")
 	case err != nil:
 		return Source{}, fmt.Errorf("identify system: %w", err)
 	case id.DBName == "":
@@ -111,8 +111,8 @@ func (c *connection) checkServer(ctx context.Context) error {
 // failure, and doesn't check it beforehand, because Postgres 19 decodes with wal_level = replica too.
 func (c *connection) noSlot(err error) error {
 	if pgerr.State(err) == notInState && c.level != "logical" {
-		return permanent(fmt.Errorf("the server doesn't decode with wal_level = %s: %w", c.level, err),
-			"set wal_level = logical and restart the server; until then items are found by sweeping")
+		return permanent(fmt.Errorf("logical replication doesn't work with wal_level = %s: %w", c.level, err),
+			"set wal_level = logical and restart the server; until then weir polls the table for items")
 	}
 	return err
 }

@@ -45,7 +45,7 @@ func TestSlotHeldByAnotherProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.eventually(func() error { return want(r.slot().Active, Status{}) })
-	r.start().standsByWithLag("is no relay")
+	r.start().standsByWithLag("isn't a relay")
 	_ = reader.Process.Kill()
 	_ = reader.Wait() // it was killed
 	r.streaming()

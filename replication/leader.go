@@ -126,7 +126,7 @@ func (s *Stream) whyTaken(ctx context.Context, standby *pgx.Conn) (reason string
 		return fmt.Sprintf("the server's process %d still has the slot, for an earlier connection of this relay", s.walsender), true, nil
 	case h.Relay:
 		s.recreateFor = "" // replacing the slot is now up to the leader
-		return fmt.Sprintf("another process leads: %v", h), false, nil
+		return fmt.Sprintf("another process reads the WAL: %v", h), false, nil
 	case !slot.Active:
 		return "", false, nil
 	}
@@ -137,7 +137,7 @@ func (s *Stream) whyTaken(ctx context.Context, standby *pgx.Conn) (reason string
 	if lock.ActivePID == slot.ActivePID {
 		return fmt.Sprintf("the slot is in use by pid %d", slot.ActivePID), false, nil
 	}
-	return fmt.Sprintf("the slot is in use by pid %d, which is no relay", slot.ActivePID), true, nil
+	return fmt.Sprintf("the slot is in use by pid %d, which isn't a relay", slot.ActivePID), true, nil
 }
 
 // lockSlot returns the name of the temporary slot that serves as the lock if the advisory lock can't: see
@@ -185,7 +185,8 @@ func (c *connection) lock(ctx context.Context) (bool, error) {
 	if err != nil || h.Relay || h.PID == 0 {
 		return false, err
 	}
-	c.config.Logger.Error("replication: a session that is no relay holds the slot's lock", "pid", h.PID, "role", h.Role, "application", h.Application,
+	c.config.Logger.Error("replication: a session that isn't a relay holds the slot's lock",
+		"pid", h.PID, "role", h.Role, "application", h.Application,
 		"hint", fmt.Sprintf("weir goes on without the lock; ask the session's owner why it takes it, and end it: SELECT pg_terminate_backend(%d)", h.PID))
 	_, err = c.pg.PgConn().Exec(ctx, "CREATE_REPLICATION_SLOT "+lockSlot(c.config.Slot)+" TEMPORARY PHYSICAL").ReadAll()
 	if pgerr.State(err) == duplicateObject {

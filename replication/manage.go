@@ -84,7 +84,7 @@ func manage(ctx context.Context, config Config, do func(*connection, Source, Slo
 		return err
 	}
 	if slot.Active {
-		return fmt.Errorf("slot %s: %w by pid %d: end that first", source.Slot, errActive, slot.ActivePID)
+		return fmt.Errorf("slot %s: %w by pid %d: end that process first", source.Slot, errActive, slot.ActivePID)
 	}
 	return do(c, source, slot)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/replication/internal/pgoutput"
 )
 
@@ -66,7 +67,7 @@ func (r *receiver) run(ctx context.Context) error {
 				r.partial, r.lastMessage = n, now // a long message is arriving slowly, so the server isn't silent
 			}
 			if silent := now.Sub(r.lastMessage); silent > r.config.silence() {
-				return fmt.Errorf("%w for %v", errSilent, silent.Round(time.Millisecond))
+				return fmt.Errorf("%w for %s", errSilent, units.Duration(silent.Round(time.Millisecond)))
 			}
 			continue
 		}

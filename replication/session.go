@@ -56,7 +56,7 @@ func (s *Stream) enforceLimit(ctx context.Context, c *connection, slot SlotInfo)
 	if err := c.drop(ctx, s.config.Slot); err != nil {
 		return slot, err
 	}
-	s.log.Error("replication: slot dropped, since it retained too much log",
+	s.log.Error("replication: slot dropped, since it retained too much WAL",
 		"retained_bytes", slot.RetainedBytes, "max_retained_wal", s.config.MaxRetainedWAL, "problem", problem.SlotGivenUp.Code)
 	s.recreateFor = ReasonRetainedWAL
 	return SlotInfo{}, nil
@@ -176,7 +176,7 @@ func (s *Stream) receive(ctx context.Context, w *wire, undo func(), at LSN) erro
 	}
 	undo()
 	if err := r.finish(ctx); err != nil {
-		s.log.Warn("replication: stream not ended in order; some changes will come again", "error", err)
+		s.log.Warn("replication: the stream didn't end cleanly; some WAL will be read again", "error", err)
 	}
 	return context.Cause(ctx)
 }

@@ -47,16 +47,16 @@ type standbyError struct {
 }
 
 func (e *standbyError) Error() string {
-	return fmt.Sprintf("synchronous_standby_names is '%s', so the server would take weir's stream (%s) "+
+	return fmt.Sprintf("synchronous_standby_names is '%s', so the server would mistake weir's replication connection (%s) "+
 		"for a synchronous standby", e.Setting, e.Application)
 }
 
 // Fix returns what to do.
 func (e *standbyError) Fix() string {
 	if namesStandby(e.Setting, "") {
-		return "to have weir stream, list your standbys by name in place of *"
+		return "to let weir read the WAL, list your standbys by name in place of *"
 	}
-	return "to have weir stream, take that name off the list, or give the replication URL another application_name"
+	return "to let weir read the WAL, take that name off the list, or give the replication URL another application_name"
 }
 
 // checkStandbyNames returns a *standbyError if the server's setting matches application.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/weir-relay/weir/internal/base/crash"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -123,7 +124,7 @@ func (b *broker) ping(ctx context.Context, limit time.Duration) error {
 }
 
 func (b *broker) silence(d time.Duration) error {
-	return fmt.Errorf("%w %s: no answer for %v", errAway, b.address, d)
+	return fmt.Errorf("%w %s: no answer for %s", errAway, b.address, units.Duration(d))
 }
 
 // probe finds out in the background whether the broker is away.

@@ -139,7 +139,8 @@ func (t *topicInfo) judge(r *risk.Report) {
 		r.Fail(replicate, "topic %s has %s, but min.insync.replicas is %d: newer brokers confirm records with fewer copies than that, and older ones refuse all",
 			t.name, units.Plural(t.replicas, "replica"), least)
 	case least == 1 || t.replicas == 1:
-		r.Warn(replicate, "a single replica confirms the records of %s: a failover may lose accepted items", t.name)
+		r.Warn(replicate, "topic %s acknowledges a record once a single replica has it, so a failover may lose accepted items",
+			t.name)
 	}
 	if strings.EqualFold(t.text("unclean.leader.election.enable"), "true") && t.replicas > 1 {
 		r.Warn(set("unclean.leader.election.enable=false"), "a replica of %s that lacks accepted items may become its leader", t.name)

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-relay/weir/exporter/internal/route"
 	"github.com/weir-relay/weir/exporter/internal/verdict"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -33,7 +34,7 @@ type throttleError struct {
 }
 
 func (e *throttleError) Error() string {
-	return fmt.Sprintf("a quota of %s allows no more records for %v", e.address, e.rest.Round(time.Millisecond))
+	return fmt.Sprintf("a quota of %s allows no more records for %s", e.address, units.Duration(e.rest.Round(time.Millisecond)))
 }
 
 func (e *throttleError) Unwrap() error { return kerr.ThrottlingQuotaExceeded }
@@ -110,17 +111,17 @@ var rules = []rule{
 		kind: exporter.Retry, health: exporter.Unreachable, ofPartition: true,
 	},
 	{
-		name: "check the broker, and the way to it",
+		name: "check the broker and the network",
 		errs: []error{errAway},
 		kind: exporter.Retry, health: exporter.Unreachable, ofPartition: true,
 	},
 	{
-		name: "the brokers refuse the form of weir's batches",
+		name: "the brokers refuse the format of weir's batches",
 		errs: slices.Concat(compressionRefusals, producerRefusals, []error{kerr.CorruptMessage, kerr.InvalidTimestamp}),
 		kind: exporter.Retry, health: exporter.Unreachable, refusal: true,
 	},
 	{
-		name: "given up",
+		name: "weir cancelled the attempt",
 		errs: []error{context.Canceled},
 		kind: exporter.Retry, health: exporter.NotCalled,
 	},
@@ -130,7 +131,7 @@ var rules = []rule{
 		kind: exporter.Retry, health: exporter.Unreachable,
 	},
 	{
-		name: "trouble of the cluster, or of the way to it",
+		name: "the cluster or the network failed",
 		kind: exporter.Retry, health: exporter.Unreachable,
 	},
 }

@@ -17,16 +17,18 @@ var rules = slices.Concat(verdict.NoResponse, verdict.HTTP{
 	// The lane's trouble.
 	{"too many requests", verdict.Status(http.StatusTooManyRequests),
 		exporter.Retry, exporter.RateLimited, machine.Waived, ""},
-	{"the token is refused", verdict.Status(http.StatusUnauthorized, http.StatusForbidden),
+	{"Metronome refused the lane's token", verdict.Status(http.StatusUnauthorized, http.StatusForbidden),
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, ""},
-	{"a web page, not the API: check url and proxies", func(a *transmit.Response) bool { return len(a.Body) > 0 && isPage(a.Header) },
+	{"a web page answered instead of Metronome's API: check the lane's url, and any proxy",
+		func(a *transmit.Response) bool { return len(a.Body) > 0 && isPage(a.Header) },
 		exporter.Retry, exporter.Unreachable, machine.Counted, ""},
 
 	{"stored, now or earlier", verdict.Status(http.StatusOK),
 		exporter.Accepted, exporter.Healthy, machine.Counted, ""},
-	{"the event is refused", verdict.Status(http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity),
+	{"Metronome refused the event",
+		verdict.Status(http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity),
 		exporter.Rejected, exporter.Healthy, machine.Counted, ""},
-	{"trouble of Metronome, or of something in front of it", verdict.Always[transmit.Response],
+	{"Metronome or a proxy returned an error", verdict.Always[transmit.Response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, ""},
 })
 

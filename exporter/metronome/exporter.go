@@ -26,9 +26,9 @@ import (
 type Exporter struct {
 	heldEnvironment
 
-	settings  Settings
-	transport *transmit.Pool
-	doubled   doublebilling.Test // see Holding
+	settings    Settings
+	transport   *transmit.Pool
+	billedTwice doublebilling.Test // see Holding
 
 	limit func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome // see Limiting
 }
@@ -68,7 +68,7 @@ func NewFor(s Settings, uses []Use) (*Exporter, error) {
 // machine.Store.Hurry makes it due.
 func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
 	holding := *e
-	holding.doubled = twice
+	holding.billedTwice = twice
 	return &holding
 }
 
@@ -123,7 +123,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 			continue
 		}
 		usage := doublebilling.Usage{Customer: v.CustomerID, Meter: v.EventType, Value: v.Properties["value"], At: v.Timestamp}
-		if held := doublebilling.Hold(e.doubled, usage); held != nil {
+		if held := doublebilling.Hold(e.billedTwice, usage); held != nil {
 			outcomes[i] = *held
 			continue
 		}
@@ -137,7 +137,7 @@ func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter
 		// max_value stays quarantined, since only its requeue lets it pass.
 		if (o.Kind == exporter.Rejected || o.Kind == exporter.Quarantined) && !items[i].FirstAttempt && o.Code != maxvalue.Exceeded {
 			outcomes[i].Kind = exporter.Uncertain
-			outcomes[i].Detail = sanitize.Answer("Metronome may have taken an earlier attempt; this one: " + o.Detail)
+			outcomes[i].Detail = sanitize.Answer("Metronome may have taken an earlier attempt, and this one failed: " + o.Detail)
 		}
 	}
 	return outcomes

@@ -34,11 +34,11 @@ var rules = verdict.Table[response]{
 		exporter.Accepted, exporter.Healthy, machine.Counted, exporter.Duplicate},
 
 	// Never sent, or taken by no stream.
-	{"given up before sending", func(r *response) bool { return !r.sent && errors.Is(r.err, context.Canceled) },
+	{"weir cancelled the attempt before sending", func(r *response) bool { return !r.sent && errors.Is(r.err, context.Canceled) },
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
-	{"larger than the whole stream", is(errNeverFits),
+	{"the message is larger than the whole stream", is(errNeverFits),
 		exporter.Rejected, exporter.Healthy, machine.Counted, "too_large"},
-	{"the stream may take an item twice", func(r *response) bool { return errors.As(r.err, new(*unfitError)) },
+	{"the stream's settings could let it store an item twice", func(r *response) bool { return errors.As(r.err, new(*unfitError)) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "stream_unfit"},
 	{"the server refuses the credentials", func(r *response) bool { return !r.sent && refused(r) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "unauthorized"},
@@ -48,7 +48,8 @@ var rules = verdict.Table[response]{
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "no_stream"},
 
 	// This message.
-	{"larger than the server or the stream takes", func(r *response) bool { return errors.Is(r.err, nats.ErrMaxPayload) || api(10054, 10097)(r) },
+	{"the message is larger than the server or the stream allows",
+		func(r *response) bool { return errors.Is(r.err, nats.ErrMaxPayload) || api(10054, 10097)(r) },
 		exporter.Rejected, exporter.Healthy, machine.Counted, "too_large"},
 	{"an earlier attempt is still being stored", api(10158),
 		exporter.Retry, exporter.Busy, machine.Counted, "in_process"},
@@ -60,15 +61,15 @@ var rules = verdict.Table[response]{
 		exporter.Retry, exporter.RateLimited, machine.Waived, "full"},
 	{"the subject belongs to another stream, or the stream is sealed: correct stream or subject", api(10060, 10109),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "wrong_stream"},
-	{"the user may not publish", refused,
+	{"weir's NATS user may not publish", refused,
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "unauthorized"},
 
 	// Perhaps stored.
-	{"given up after sending", is(context.Canceled),
+	{"weir stopped waiting for the response", is(context.Canceled),
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
 	{"no response in time", is(context.DeadlineExceeded),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
-	{"connection lost, or a response that weir doesn't know", verdict.Always[response],
+	{"the connection was lost, or weir didn't understand the response", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, "no_acknowledgement"},
 }
 

@@ -102,7 +102,8 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	case errors.Is(r.err, errNotTaken):
 		return route.Hold(item, exporter.Healthy, codeNotTaken, fmt.Sprintf("%v %s: add it to the stream", r.err, m.Subject))
 	case errors.Is(r.err, errForbidden):
-		return route.Hold(item, exporter.Healthy, codeForbidden, fmt.Sprintf("%v %s: allow that", r.err, m.Subject))
+		return route.Hold(item, exporter.Healthy, codeForbidden, fmt.Sprintf("%v %s: give weir's NATS user that permission",
+			r.err, m.Subject))
 	}
 	return content.QuarantineTooLarge(classify(item, r))
 }

@@ -16,7 +16,8 @@ func (e *unfitError) Error() string { return e.what + ": " + e.fix }
 
 // fit returns an *unfitError if a stream may forget identifiers within the window that the settings promise.
 func (s *Settings) fit(c *jetstream.StreamConfig) error {
-	const instead = "use a stream that keeps them, or set consumers_dedupe if all consumers ignore identifiers that they have seen"
+	const instead = "use a stream with retention: limits and storage: file, or set consumers_dedupe if all consumers " +
+		"ignore identifiers that they have seen"
 	switch {
 	case s.ConsumersDedupe:
 		return nil

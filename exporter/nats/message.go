@@ -50,7 +50,7 @@ func (s *Settings) content(item *machine.Item) (envelope.Message, *envelope.Prob
 	}
 	if len(m.Body) == 0 && slices.ContainsFunc(m.Headers, func(h envelope.Header) bool { return h.Is("status") }) {
 		return m, envelope.Problemf(envelope.CodeHeaderReserved,
-			`NATS clients take an empty message with the header "Status" for one of the server's own: rename the header`)
+			`NATS clients mistake an empty message with the header "Status" for a message of the server: rename the header`)
 	}
 	return m, nil
 }

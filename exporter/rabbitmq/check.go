@@ -32,7 +32,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	const unread = "whether the lane's queues are durable, or drop messages"
 	if s.ManagementURL == "" {
 		l.look(&r, s)
-		r.Skip("set management_url", "%s: AMQP doesn't tell", unread)
+		r.Skip("set management_url", "%s: only the management API shows that", unread)
 	} else if host, err := readHost(ctx, s); err != nil {
 		l.look(&r, s)
 		r.Skip("correct management_url, and give the user the tag management", "%s: %s", unread, err)

@@ -76,7 +76,7 @@ func losses(t *testing.T, n *rabbit.Node) {
 	// What weir can't read is never well.
 	s := managed(n, "", "{kind}")
 	s.Kinds, s.ManagementURL = &[]string{"absent", "exclusive", "drops"}, ""
-	finds(t, s, "fail no queue absent", "fail is exclusive", "skip AMQP doesn't tell")
+	finds(t, s, "fail no queue absent", "fail is exclusive", "skip only the management API")
 	s.Kinds, s.ManagementURL = &[]string{"drops"}, n.Management+"/elsewhere"
 	finds(t, s, "skip GET /api/exchanges/%2F")
 }

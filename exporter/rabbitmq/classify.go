@@ -29,7 +29,7 @@ var rules = verdict.Table[response]{
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_too_long"},
 	{"the routing key is one of the server's own", failed(errReservedKey),
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_reserved"},
-	{"given up before sending", unsent(failed(context.Canceled)),
+	{"weir cancelled the attempt before sending", unsent(failed(context.Canceled)),
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
 	{"memory or disk full", unsent(failed(errBlocked)),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "blocked"},
@@ -37,7 +37,7 @@ var rules = verdict.Table[response]{
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "access_refused"},
 	{"no such exchange", unsent(closed(amqp.NotFound)),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "no_exchange"},
-	{"never sent: no name, no route, no handshake, no time", unsent(verdict.Always[response]),
+	{"not sent, because weir couldn't connect", unsent(verdict.Always[response]),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
 
 	// The server confirms a message that it has returned, too: it is done with it.
@@ -49,13 +49,13 @@ var rules = verdict.Table[response]{
 		exporter.Accepted, exporter.Healthy, machine.Counted, ""},
 
 	// The item may be in some queue.
-	{"given up after sending", failed(context.Canceled),
+	{"weir stopped waiting for the response", failed(context.Canceled),
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
 	{"no confirm in time", failed(context.DeadlineExceeded),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
 	{"channel or connection closed without a confirm", func(r *response) bool { return r.err != nil },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "closed"},
-	{"a queue didn't take it, perhaps since it is full; others may have", verdict.Always[response],
+	{"a queue refused the message, perhaps because it is full. Other queues may have stored the message", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, codeNack},
 }
 
@@ -99,7 +99,8 @@ func (s *Settings) outcome(item *machine.Item, r response) exporter.Outcome {
 	case o.Code == route.CodeUnlisted:
 		return route.Unlisted(item)
 	case o.Code == codeForbidden:
-		return route.Hold(item, o.Health, o.Code, "the user may not publish with the item's routing key: add it to the user's topic permissions")
+		return route.Hold(item, o.Health, o.Code, "weir's RabbitMQ user may not publish with the item's routing key: "+
+			"add the key to the user's topic permissions")
 	case o.Kind == exporter.Quarantined && r.returned:
 		return route.Hold(item, o.Health, o.Code, o.Detail)
 	case o.Code == codeNack:

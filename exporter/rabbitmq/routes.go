@@ -17,7 +17,8 @@ const fixMissing = "declare it, or correct exchange and routing_key"
 func (h *host) judge(r *risk.Report, s *Settings) {
 	switch x := h.exchanges[s.Exchange]; {
 	case s.Exchange == "" && s.RoutingKey == "":
-		r.Skip("set routing_key or exchange", "whether the lane's queues are durable, or drop messages: each item's order_key names its own")
+		r.Skip("set routing_key or exchange", "whether the lane's queues are durable, or drop messages: "+
+			"each item's order_key names its queue")
 		return
 	case s.Exchange == "":
 	case x == nil:

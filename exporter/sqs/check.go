@@ -32,7 +32,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 		queues = append(queues, e.settings.queue(name))
 		e.checkQueue(ctx, &report, e.settings.queue(name))
 	}
-	repeats := "a standard queue ignores no repeated item"
+	repeats := "a standard queue doesn't drop duplicates"
 	if e.settings.FIFO() {
 		repeats = "a FIFO queue ignores a repeated item for five minutes, with either deduplication scope"
 	}

@@ -49,15 +49,15 @@ var rules = verdict.Table[response]{
 		exporter.Rejected, exporter.NotCalled, machine.Counted, "too_large"},
 	{"SQS takes only text", is(errNoText),
 		exporter.Rejected, exporter.NotCalled, machine.Counted, "message_invalid"},
-	{"given up before sending", func(r *response) bool { return !r.sent && errors.Is(r.err, context.Canceled) },
+	{"weir cancelled the attempt before sending", func(r *response) bool { return !r.sent && errors.Is(r.err, context.Canceled) },
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
 	{"give weir credentials and a region", is(errNoAccess),
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "no_credentials"},
-	{"never sent", func(r *response) bool { return !r.sent },
+	{"not sent, because weir couldn't connect", func(r *response) bool { return !r.sent },
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
 
 	// Whatever it calls it, a server in trouble may have stored the message.
-	{"trouble at SQS", func(r *response) bool { return r.status >= 500 && !throttled(r) },
+	{"SQS had an internal error", func(r *response) bool { return r.status >= 500 && !throttled(r) },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "server_error"},
 
 	// Refused before the messages were looked at.
@@ -75,7 +75,8 @@ var rules = verdict.Table[response]{
 
 	{"too many requests", throttled,
 		exporter.Retry, exporter.RateLimited, machine.Waived, "throttled"},
-	{"something in front of SQS refuses weir", status(http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired),
+	{"a proxy or gateway in front of SQS refused the request",
+		status(http.StatusUnauthorized, http.StatusForbidden, http.StatusProxyAuthRequired),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "unauthorized"},
 
 	// This message, if it was alone or the error names it.
@@ -87,13 +88,13 @@ var rules = verdict.Table[response]{
 		exporter.Rejected, exporter.Healthy, machine.Counted, "message_invalid"},
 
 	// Perhaps stored.
-	{"given up after sending", is(context.Canceled),
+	{"weir stopped waiting for the response", is(context.Canceled),
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
 	{"no response in time", is(context.DeadlineExceeded),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
-	{"trouble at SQS", named("InternalError", "InternalFailure", "ServiceUnavailable"),
+	{"SQS had an internal error", named("InternalError", "InternalFailure", "ServiceUnavailable"),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "server_error"},
-	{"connection lost, or a response that weir doesn't know", verdict.Always[response],
+	{"the connection was lost, or weir didn't understand the response", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, "no_acknowledgement"},
 }
 
@@ -143,7 +144,8 @@ func (r *response) cause() string {
 func (e *Exporter) classify(n *entry, r response) exporter.Outcome {
 	o := verdict.Mendable(rules.Of(r))
 	if e.route.Varies() && slices.Contains([]string{codeMissing, codeForbidden, codeKey}, o.Code) {
-		return route.Hold(n.item, exporter.Healthy, o.Code, fmt.Sprintf("SQS takes nothing for the queue %s: %s", n.queue, o.Detail))
+		return route.Hold(n.item, exporter.Healthy, o.Code, fmt.Sprintf("SQS refuses messages for the queue %s: %s",
+			n.queue, o.Detail))
 	}
 	o.Ref = r.id
 	if r.err != nil {

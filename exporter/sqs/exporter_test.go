@@ -303,7 +303,7 @@ func TestCheck(t *testing.T) {
 		}
 	})
 	for queue, want := range map[string]exporter.Finding{
-		"good":       {Severity: exporter.OK, What: "ignores no repeated item"},
+		"good":       {Severity: exporter.OK, What: "doesn't drop duplicates"},
 		"group.fifo": {Severity: exporter.OK, What: "five minutes"},
 		"unknown":    {Severity: exporter.Unchecked, What: "dead-letter queue private"},
 		"short":      {Severity: exporter.Warning, What: "drops messages after 1h"},

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/machine"
 )
@@ -16,21 +17,25 @@ import (
 // tell whether it took an earlier attempt.
 func (e *Exporter) admitCancel(ctx context.Context, item *machine.Item, c *payload.Cancel, declaredBilled bool) *exporter.Outcome {
 	if !e.cancels.Allow() {
-		return postpone("paced", "too many cancellations at once: Stripe takes fewer of them than of events", time.Second)
+		return postpone("paced", "this cancellation waits briefly, to stay within Stripe's rate limit for cancellations",
+			time.Second)
 	}
 	age, held := e.checkOriginal(ctx, item, c.Identifier, declaredBilled)
 	if held != nil || !item.FirstAttempt {
 		return held
 	}
 	if age == 0 && c.Received.IsZero() {
-		return quarantine(payload.Problemf("no_received_at", "nobody knows when Stripe got %s: need received_at for events that aren't items of this outbox", c.Identifier))
+		return quarantine(payload.Problemf("no_received_at",
+			"weir doesn't know when Stripe got the event to cancel, since it isn't in this outbox: add received_at to the payload (event %s)",
+			c.Identifier))
 	}
 	if age == 0 {
 		age = item.ClaimedAt.Sub(c.Received)
 	}
 	if age > cancelWindow-cancelMargin {
-		return quarantine(payload.Problemf("adjustment_window", "Stripe got %s %v ago, and cancels for 24 hours only: enqueue a negative value, unless the bill is corrected already",
-			c.Identifier, age.Round(time.Minute)))
+		return quarantine(payload.Problemf("adjustment_window",
+			"Stripe got %s %s ago, too long ago to cancel it: enqueue a negative value, unless the bill is corrected already",
+			c.Identifier, units.Age(age.Round(time.Minute))))
 	}
 	return nil
 }
@@ -63,27 +68,31 @@ func (e *Exporter) checkOriginal(ctx context.Context, item *machine.Item, identi
 	case e.reading <- struct{}{}:
 		defer func() { <-e.reading }()
 	case <-ctx.Done():
-		return 0, postpone("original_unread", "no time left to read its original", 0)
+		return 0, postpone("original_unread", "weir ran out of time to look up the event that this item corrects, "+
+			"and will try again", 0)
 	}
 	o, err := e.cfg.Originals.Original(ctx, identifier)
 	switch {
 	case errors.Is(err, machine.ErrNotFound) && declaredBilled:
 		return 0, nil // retention has removed it
 	case errors.Is(err, machine.ErrNotFound):
-		return 0, quarantine(payload.Problemf("original_ineligible", "the outbox has no item %s", identifier))
+		return 0, quarantine(payload.Problemf("original_ineligible", "this item corrects %s, which isn't in the outbox",
+			identifier))
 	case err != nil:
-		return 0, postpone("original_unread", "its original couldn't be read: "+err.Error(), 0)
+		return 0, postpone("original_unread", "weir couldn't look up the event that this item corrects: "+err.Error(), 0)
 	case o.Exporter != item.Exporter || o.Account != item.Account || o.Mode != item.Mode:
-		return 0, quarantine(payload.Problemf("original_ineligible", "%s is an item of exporter %q, account %q, mode %q",
+		return 0, quarantine(payload.Problemf("original_ineligible", "this item corrects %s, "+
+			"which has another destination: lane %q, account %q, mode %q",
 			identifier, o.Exporter, o.Account, o.Mode))
 	}
 	switch o.State {
 	case machine.Accepted, machine.Confirmed:
 		return o.Age, nil
 	case machine.Rejected, machine.Quarantined:
-		return 0, quarantine(payload.Problemf("original_ineligible", "%s is %s: there is nothing to correct", identifier, o.State))
+		return 0, quarantine(payload.Problemf("original_ineligible", "this item corrects %s, "+
+			"which is %s and wasn't billed, so there is nothing to correct", identifier, o.State))
 	case machine.Uncertain:
-		return 0, waitFor(onpurpose.OriginalUncertain, "waits until a person has resolved "+identifier, uncertainDelay)
+		return 0, waitFor(onpurpose.OriginalUncertain, "this correction waits until you resolve the uncertain item "+identifier, uncertainDelay)
 	}
-	return 0, waitFor(onpurpose.OriginalOpen, "waits until "+identifier+" has an outcome", 0)
+	return 0, waitFor(onpurpose.OriginalOpen, "this correction waits until its original is sent: "+identifier, 0)
 }

@@ -100,5 +100,6 @@ func (e *Exporter) halt() *payload.Problem {
 }
 
 func wrongModeProblem() *payload.Problem {
-	return payload.Problemf("livemode_mismatch", "an earlier response came from the wrong mode: check key and URL, then restart")
+	return payload.Problemf("livemode_mismatch", "weir stopped sending, because Stripe answered in another mode (test or "+
+		"live) than the key's: check the lane's key and url, then restart weir")
 }

@@ -18,7 +18,8 @@ func (e *Exporter) admitCombination(ctx context.Context, ev *payload.Event) *exp
 	case err != nil:
 		return postpone("combinations_unread", err.Error(), 0)
 	case !ok:
-		return quarantine(payload.Problemf("dimension_limit", "%s has %d other combinations of dimensions on meter %q, and Stripe drops further ones",
+		return quarantine(payload.Problemf("dimension_limit", "%s already has %d combinations of dimension values on meter "+
+			"%q, so Stripe would drop this event, which adds another",
 			ev.Customer, e.cfg.MaxCombinations, ev.Meter))
 	}
 	return nil

@@ -197,7 +197,8 @@ func (c Config) Validate() error {
 	wrong.Check(c.RateLimitDelay >= 0, "rate_limit_delay", "%v: must be more than 0, or 0 for the default", c.RateLimitDelay)
 	wrong = append(wrong, payload.ValidateMeters(c.Meters)...)
 	for _, name := range c.CountMeters {
-		wrong.Check(payload.Short(name), "count_meters", "%s is no event_name: need 1 to %d printable characters", name, payload.MaxText)
+		wrong.Check(payload.Short(name), "count_meters", "%s is not an event_name: use 1 to %d printable characters",
+			name, payload.MaxText)
 	}
 	wrong.Add("mapping", c.Mapping.Validate(c.Meters))
 	return wrong.Err()

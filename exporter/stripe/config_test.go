@@ -75,7 +75,7 @@ func TestValidate(t *testing.T) {
 		{"timeout", func(c *Config) { c.Timeout = -time.Second }, "timeout: -1s"},
 		{"rate_limit_delay", func(c *Config) { c.RateLimitDelay = -1 }, "rate_limit_delay"},
 		{"meter without a name", meter("", payload.MeterConfig{}), "event_name"},
-		{"brackets", meter("m", payload.MeterConfig{ValueKey: "a[b]"}), "no payload key"},
+		{"brackets", meter("m", payload.MeterConfig{ValueKey: "a[b]"}), "payload key"},
 		{"one key for both", meter("m", payload.MeterConfig{CustomerKey: "value"}), "value_key: is the customer_key too"},
 	}
 	for _, tt := range tests {

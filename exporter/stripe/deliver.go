@@ -20,7 +20,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Deliver sends items one after the other, with one call each, and by the route of each.
+// Deliver sends items one after the other, with one call each. An item's Route says whether it goes to the stream.
 func (e *Exporter) Deliver(ctx context.Context, items []machine.Item) []exporter.Outcome {
 	outcomes := make([]exporter.Outcome, len(items))
 	for i := range items {
@@ -45,7 +45,7 @@ func (e *Exporter) deliver(ctx context.Context, item *machine.Item) exporter.Out
 	if outcome.Kind == exporter.Accepted {
 		e.noteAccepted(item, ev)
 	}
-	e.hear(ev, outcome, began)
+	e.recordSingleCall(ev, outcome, began)
 	return outcome
 }
 
@@ -60,7 +60,7 @@ func (e *Exporter) settle(item *machine.Item, a *response) exporter.Outcome {
 	return outcome
 }
 
-// boundAdmission limits how long admit may read meters and originals, so that time remains for the call.
+// boundAdmission limits how long admit may look up meters and corrected events, so that time remains for the call.
 func (e *Exporter) boundAdmission(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, e.cfg.Timeout/4)
 }
@@ -70,7 +70,8 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	if item.PastHorizon {
 		return nil, &exporter.Outcome{
 			Kind: exporter.Uncertain, Health: exporter.NotCalled, Code: "past_horizon",
-			Detail: "the first attempt is too long ago: Stripe may have forgotten the identifier",
+			Detail: "an earlier attempt may have arrived, and the deduplication window has passed, " +
+				"so sending again could bill the usage twice",
 		}
 	}
 	if e.wrongMode.Load() {
@@ -108,21 +109,22 @@ func (e *Exporter) admit(ctx context.Context, item *machine.Item) (*payload.Even
 	return ev, e.admitCombination(ctx, ev)
 }
 
-// sendsAnyway reports whether to send an item that Stripe will probably refuse: it may have taken an earlier attempt,
-// and only its response can tell. The stream's responses can't. An item that Stripe would accept and bill wrongly is
-// never sent.
+// sendsAnyway reports whether to send an item although Stripe will probably refuse it. That is useful if Stripe may have
+// taken an earlier attempt, since only the response to a single call can show that. The stream's responses can't. An
+// item that Stripe would accept and bill wrongly is never sent.
 func (e *Exporter) sendsAnyway(item *machine.Item, held *exporter.Outcome) bool {
 	miscounted := held.Code == account.WrongFormula || held.Code == "meter_preaggregated"
 	return held.Kind == exporter.Quarantined && !miscounted && !item.FirstAttempt && !e.streams(item)
 }
 
-// admitMeter returns an outcome if the account or the event's meter has a problem. If that can't be checked again in
-// time, only this item waits: other items will show whether Stripe is in trouble.
+// admitMeter returns an outcome if the account or the event's meter has a problem. If the problem can't be checked
+// again in time, only this item waits: the calls for other items will show whether Stripe is down.
 func (e *Exporter) admitMeter(ctx context.Context, item *machine.Item, ev *payload.Event) *exporter.Outcome {
 	if ev.Window && e.cfg.Windows != nil {
 		var err error
 		if ev.Aggregate, err = e.cfg.Windows.Aggregate(ctx, item.SubjectRef); err != nil {
-			return postpone("meters_unread", "its window's aggregate couldn't be read: "+err.Error(), 0)
+			return postpone("meters_unread", "weir couldn't read how this usage was aggregated, "+
+				"to check it against Stripe's meter: "+err.Error(), 0)
 		}
 	}
 	if mayBeRequeued(item) {
@@ -132,19 +134,21 @@ func (e *Exporter) admitMeter(ctx context.Context, item *machine.Item, ev *paylo
 	switch {
 	case p == nil:
 		return nil
-	case p.Code == account.Unread: // Stripe hasn't answered since the start, and a lane may have no other items to show it
+	case p.Code == account.Unread:
+		// Stripe hasn't answered since the relay started. Report the outage, since the lane may have no other items.
 		held := postpone(p.Code, p.Detail, 0)
 		held.Health = exporter.Unreachable
 		return held
 	case err != nil:
-		return postpone("meters_unread", p.Detail+"; this couldn't be checked again: "+err.Error(), 0)
+		return postpone("meters_unread", p.Detail+"; weir couldn't check whether that is still so: "+err.Error(), 0)
 	case halts:
 		return pauseLane(p)
 	}
 	return quarantine(p)
 }
 
-// mayBeRequeued reports whether an unsent item has waited for longer than a new one does. A claim doesn't say why.
+// mayBeRequeued reports whether an operator may have requeued the item. A claim doesn't say so, and this guesses it from
+// an unsent item having waited longer than a new one would.
 func mayBeRequeued(item *machine.Item) bool {
 	return item.FirstAttempt && !item.InsertedAt.IsZero() && item.ClaimedAt.Sub(item.InsertedAt) > time.Second
 }
@@ -194,7 +198,7 @@ func traceHeader(item *machine.Item) http.Header {
 	return nil
 }
 
-// ask makes a call. A panic in the SDK counts as an error: the HTTP layer still knows whether the request had left.
+// ask makes a call. A panic in the SDK counts as an error: the HTTP layer still knows whether the request was sent.
 func (e *Exporter) ask(ctx context.Context, r request, do func(context.Context) (ack, error)) (a *response) {
 	ctx, cancel := e.api.Bound(ctx)
 	defer cancel()
@@ -214,16 +218,16 @@ func (e *Exporter) ask(ctx context.Context, r request, do func(context.Context) 
 type generation uint8
 
 const (
-	fresh     generation = iota // a new one
-	unchanged                   // the one that it would have had without this attempt
-	same                        // this attempt's
+	fresh     generation = iota // a new key
+	unchanged                   // the key that it would have had without this attempt
+	same                        // this attempt's key
 )
 
 // generations chooses the Idempotency-Key of a single call.
 //
-// Two guards prevent that a resend is billed twice. The real one is the identifier: it names the event, and Stripe
-// refuses a second event with the same one, whatever the key. The Idempotency-Key names a request: Stripe stores its
-// response, good or bad, and replays it for a day.
+// Two guards keep a resend from being billed twice. The main one is the identifier, which names the event: Stripe refuses
+// a second event with the same identifier, whatever its Idempotency-Key. The Idempotency-Key names a request: Stripe
+// stores the response, good or bad, and replays it for a day.
 //
 // So the key is the identifier, followed by a generation. The next attempt has
 //
@@ -231,13 +235,13 @@ const (
 //     still working on it, and both guards hold;
 //   - an unchanged one if nothing was sent, and after a 401, 403, 409 or 429: Stripe doesn't store those;
 //   - a fresh one after any other response: otherwise Stripe would replay a stored 500 instead of doing the work, or a
-//     stored refusal after a person has fixed its cause and requeued the item;
+//     stored refusal after an operator has fixed its cause and requeued the item;
 //   - a fresh one too once the item was cleared, as by weir recover: no response to an earlier attempt counts then.
 //
 // A fresh generation is the claim's fencing token. It grows with every claim, on any relay, so an attempt never gets
-// another one's stored response, even after a failover that lost claims; a number of attempts could return to an
-// earlier value. Generations to repeat are only in memory: another relay, or this one after a restart, relies on the
-// identifier alone.
+// another attempt's stored response. That holds even after a failover that lost claims, when the count of attempts could
+// return to an earlier value. The generations of unanswered calls are kept only in memory, so another relay, or this one
+// after a restart, relies on the identifier alone.
 type generations struct {
 	mu    sync.Mutex
 	open  map[[32]byte]unanswered // by identity
@@ -250,15 +254,16 @@ type unanswered struct {
 	clearedAt  time.Time // Item.ClearedAt at that call
 }
 
-// maxOpen limits the remembered calls without a response, to about a megabyte. The breaker stops a lane long before.
+// maxOpen limits the remembered calls without a response, to about a megabyte. The circuit breaker pauses a
+// lane long before it has so many.
 const maxOpen = 1 << 14
 
 func newGenerations() *generations {
 	return &generations{open: map[[32]byte]unanswered{}, limit: maxOpen}
 }
 
-// key returns the Idempotency-Key for sending item now. It begins with the identifier, so that an error report that
-// names either leads to the item.
+// key returns the Idempotency-Key for sending item now. It begins with the identifier, so that an error report of
+// Stripe's leads to the item, whether it names the key or the identifier.
 func (g *generations) key(item *machine.Item, identifier string) string {
 	return identifier + "-" + strconv.FormatInt(g.of(item), 10)
 }
@@ -282,10 +287,10 @@ func (g *generations) settle(item *machine.Item, next generation) {
 		delete(g.open, item.Identity)
 	case same:
 		if call, ok := g.open[item.Identity]; ok && call.clearedAt.Equal(item.ClearedAt) {
-			return // this attempt repeated it already
+			return // this attempt has already reused the remembered generation
 		}
 		if len(g.open) >= g.limit {
-			for other := range g.open { // any: the identifier still guards it
+			for other := range g.open { // forget any call: its identifier still prevents a duplicate
 				delete(g.open, other)
 				break
 			}

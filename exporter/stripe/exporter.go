@@ -36,20 +36,20 @@ type Exporter struct {
 	verification *verification
 	rotation     *rotation
 	generations  *generations
-	stretches    bool // the user has left concurrency to weir
+	stretches    bool // Config.Concurrency is unset, so the lane may raise the limit
 	cancels      *rate.Limiter
-	reading      chan struct{}    // holds a token while an original is read
+	reading      chan struct{}    // a semaphore: one lookup in the database at a time
 	now          func() time.Time // only for durations: decisions about an item use its ClaimedAt
-	wrongMode    *atomic.Bool     // set by the first response from the other mode, and never cleared
+	wrongMode    *atomic.Bool     // set once a response's mode differs from the key's, and never cleared
 
-	doubled func(customer, meter string, at time.Time) bool // see Holding
-	order   *levelOrder                                     // see InOrder
+	billedTwice func(customer, meter string, at time.Time) bool // see Holding
+	order       *levelOrder                                     // see InOrder
 
 	limit func(ctx context.Context, item *machine.Item, meter, value string) *exporter.Outcome // see Limiting
 }
 
-// What weir's own program and a relay take from an exporter besides delivery. Embedded under these names, neither is
-// exported.
+// These types give weir's commands and the relay access to Stripe's account and its sums. Exporter embeds them under
+// lower-case aliases, so that the fields aren't exported.
 type (
 	heldConnection = connection.Held
 	heldSums       = sums.Held
@@ -110,8 +110,8 @@ func New(cfg Config) (*Exporter, error) {
 	return e, nil
 }
 
-// On returns an Exporter for the items of one database, in which it looks up what Config's fields of these names would. It
-// shares e's connections, key and knowledge of the account.
+// On returns an Exporter for the items of one database. The arguments replace Config.Originals, Config.Windows and
+// Config.Combinations. The new Exporter shares e's connections, API key and cached facts about the account.
 func (e *Exporter) On(originals Originals, windows Windows, combinations Combinations) *Exporter {
 	on := *e
 	on.cfg.Originals, on.cfg.Windows, on.cfg.Combinations = originals, windows, combinations
@@ -138,10 +138,10 @@ func (e *Exporter) read(item *machine.Item) (*payload.Event, *payload.Problem) {
 	return readItem(&e.reader, item)
 }
 
-// Key returns the item's customer and meter: Stripe refuses a second call for both while one is in flight. A
+// Key returns the item's customer and meter: Stripe allows only one call at a time for each such pair. A
 // cancellation's key is the event's identifier. An item that can't be read has no key, since it isn't sent.
 func (e *Exporter) Key(item *machine.Item) string {
-	// Most payloads name both. Reading all of the payload, as Deliver does, costs four times as much.
+	// Most payloads name their customer and meter. Reading all of the payload, as Deliver does, costs four times as much.
 	var own struct {
 		Customer string `json:"customer"`
 		Meter    string `json:"meter"`
@@ -162,7 +162,7 @@ func (e *Exporter) Key(item *machine.Item) string {
 // stopOnWrongMode reports a response from the wrong mode, and stops this Exporter.
 func (e *Exporter) stopOnWrongMode(a *response) {
 	e.wrongMode.Store(true)
-	e.cfg.Logger.Error("stripe: a response came from the wrong mode; sending stops",
+	e.cfg.Logger.Error("stripe: a response came from the wrong mode (test or live); sending stops",
 		slog.String("key_mode", string(e.mode)), slog.Bool("livemode", a.live),
 		slog.String("identifier", a.identifier), slog.String("request_id", a.requestID()))
 	e.cfg.OnModeMismatch(a.identifier)

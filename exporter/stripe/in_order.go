@@ -62,7 +62,8 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 	case e.reading <- struct{}{}:
 		defer func() { <-e.reading }()
 	case <-ctx.Done():
-		return postpone("order_unread", "no time left to look for an earlier item of its customer and meter", 0)
+		return postpone("order_unread", "weir ran out of time to look for an earlier item of this customer and meter, "+
+			"and will try again", 0)
 	}
 	earlier, err := onpurpose.OpenBefore(ctx, e.order.db, level)
 	if err != nil {
@@ -71,7 +72,8 @@ func (e *Exporter) admitInOrder(ctx context.Context, item *machine.Item, ev *pay
 	if earlier == nil || earlier.ID == e.order.lastAccepted(ev) {
 		return nil
 	}
-	held := waitFor(onpurpose.EarlierLevel, "waits for an earlier item of its customer, since the meter bills the last value", 0)
+	held := waitFor(onpurpose.EarlierLevel, "waits until an earlier item of this customer is sent, "+
+		"since the meter bills the last value that it gets", 0)
 	held.After = earlier.DueIn + levelRecheck // no jitter, so that waiting items become due in order
 	return held
 }

@@ -76,7 +76,8 @@ func readItem(reader *payload.Reader, item *machine.Item) (*payload.Event, *payl
 	var rule storedRule
 	if err := json.Unmarshal(item.FeatureRule, &rule); err != nil {
 		return nil, payload.Problemf("feature_unmapped",
-			"the rule of its first attempt can't be read: correct it in weir.mappings, then requeue: %v", err)
+			"the stored mapping with which this item was first sent can't be read: correct it in weir.mappings, "+
+				"then requeue: %v", err)
 	}
 	if p == nil && ev.Meter == rule.Meter {
 		return ev, nil

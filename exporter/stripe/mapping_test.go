@@ -171,7 +171,7 @@ func TestValidateMapping(t *testing.T) {
 		{"mode", with(payload.Feature{Meter: "m", Mode: "prod"}), `mode: "prod"`},
 		{"account", with(payload.Feature{Meter: "m", Account: "cus_1"}), `account: "cus_1"`},
 		{"one key for both", with(payload.Feature{Meter: "m", CustomerKey: "value"}), "value_key: is the customer_key too"},
-		{"brackets", with(payload.Feature{Meter: "m", CustomerKey: "a[b]"}), "no payload key"},
+		{"brackets", with(payload.Feature{Meter: "m", CustomerKey: "a[b]"}), "payload key"},
 		{"dimension for the value", with(payload.Feature{Meter: "m", Dimensions: []string{"value"}}), `dimensions: "value"`},
 		{"keys contradict Meters", func(c *Config) {
 			with(payload.Feature{Meter: "m", ValueKey: "x"})(c)

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/maxvalue"
 	"github.com/weir-relay/weir/internal/delivery/onpurpose"
 	"github.com/weir-relay/weir/machine"
@@ -14,7 +15,7 @@ import (
 
 // These are the outcomes of items that weir doesn't send to Stripe now, or whose earlier attempt may have arrived.
 
-// postpone retries an item that wasn't sent.
+// postpone returns the outcome of an item that wasn't sent, and is tried again later without using up an attempt.
 func postpone(code, detail string, after time.Duration) *exporter.Outcome {
 	return &exporter.Outcome{
 		Kind: exporter.Retry, Health: exporter.NotCalled, Cost: machine.Unsent, After: machine.Jitter(after),
@@ -22,14 +23,15 @@ func postpone(code, detail string, after time.Duration) *exporter.Outcome {
 	}
 }
 
-// waitFor retries an item that waits on purpose, for one of the reasons in package onpurpose.
+// waitFor is postpone for an item that waits on purpose, for one of the reasons in package onpurpose.
 func waitFor(reason, detail string, after time.Duration) *exporter.Outcome {
 	held := postpone(reason, detail, after)
 	held.Wait.Reason = reason
 	return held
 }
 
-// pauseLane retries an item once a person has fixed the lane: the item is not at fault.
+// pauseLane returns an outcome that pauses the lane until an operator has fixed the problem. The item isn't at fault,
+// so it is retried then.
 func pauseLane(p *payload.Problem) *exporter.Outcome {
 	return &exporter.Outcome{
 		Kind: exporter.Retry, Health: exporter.Unauthorized, Cost: machine.Unsent, Code: p.Code, Detail: sanitize.Detail(p.Detail),
@@ -41,20 +43,20 @@ func quarantine(p *payload.Problem) *exporter.Outcome {
 	return &exporter.Outcome{Kind: exporter.Quarantined, Health: exporter.NotCalled, Code: p.Code, Detail: sanitize.Detail(p.Detail)}
 }
 
-// guardEarlier makes a refusal uncertain if Stripe may have taken an earlier attempt: quarantined and rejected both
-// mean that the item isn't billed, and a person who requeues it days later would bill it twice. An item above max_value
-// stays quarantined, since only its requeue lets it pass.
+// guardEarlier makes a refused item uncertain if Stripe may have taken an earlier attempt. Quarantined and rejected both
+// mean that the item isn't billed, so an operator might send it again days later, and bill it twice. An item above
+// max_value stays quarantined, since an operator approves its value by requeueing it.
 func guardEarlier(item *machine.Item, o exporter.Outcome) exporter.Outcome {
 	if item.FirstAttempt || o.Code == maxvalue.Exceeded || o.Kind != exporter.Quarantined && o.Kind != exporter.Rejected {
 		return o
 	}
 	o.Kind = exporter.Uncertain
-	o.Detail = sanitize.Answer("Stripe may have taken an earlier attempt; this one: " + o.Detail)
+	o.Detail = sanitize.Answer("Stripe may have taken an earlier attempt, and this one failed: " + o.Detail)
 	return o
 }
 
-// checkTimestamp returns nil if Stripe takes usage of the time t now, else the outcome. If now isn't known, Stripe
-// decides.
+// checkTimestamp returns the outcome for usage dated t if that is too old or too new to send, and otherwise nil. If now
+// is zero, it returns nil, and leaves the check to Stripe.
 func checkTimestamp(t, now time.Time) *exporter.Outcome {
 	if now.IsZero() {
 		return nil
@@ -66,13 +68,14 @@ func checkTimestamp(t, now time.Time) *exporter.Outcome {
 	if early <= 0 {
 		return nil
 	}
-	held := waitFor(onpurpose.DatedAhead, "the usage of "+t.UTC().Format(time.RFC3339)+" is in the future: it is sent when its time comes", 0)
+	held := waitFor(onpurpose.DatedAhead, "the usage is dated "+units.Time(t)+", which is in the future: "+
+		"it is sent when its time comes", 0)
 	held.After = early + time.Second // without jitter
 	return held
 }
 
-// codes are the codes of outcomes that no rule names: problems that weir finds before it sends an item, and those of
-// Stripe's own codes that help a person.
+// codes are the codes of outcomes that no rule in classify.go names: problems that weir finds before it sends an item,
+// and those of Stripe's own codes that help an operator.
 var codes = []string{
 	// Quarantined, or the lane pauses, before sending.
 	"account_mismatch", "adjustment_window", "attribution_unresolved", "dimension_limit", "dimensions_invalid", "feature_buffered", "feature_unmapped",

@@ -159,7 +159,7 @@ func (a *response) detail() string {
 	case a.refusal != nil:
 		b.WriteString(a.refusal.message)
 	case a.status != 0 && a.err == nil:
-		b.WriteString("the body doesn't name what was sent")
+		b.WriteString("the response doesn't confirm the event that weir sent")
 	case a.err != nil:
 		b.WriteString(a.err.Error())
 	}

@@ -87,7 +87,7 @@ func (s *Settings) checkKey(text string) error {
 		return err
 	}
 	if began, err := s.Config.Key.Mode(); err == nil && began != mode {
-		return errors.New("the new key is for the other mode: restart weir to use it")
+		return errors.New("the new key is for another mode (test or live) than the old one: restart weir to use it")
 	}
 	return nil
 }

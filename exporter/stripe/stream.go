@@ -209,7 +209,7 @@ func (s *Stream) post(ctx context.Context, batch []member) (exporter.Outcome, *r
 			return s.noSessionOutcome(refused), nil
 		}
 		if err := s.pace.Wait(ctx); err != nil {
-			return *postpone("paced", "no time left to send it within the rate limit", 0), nil
+			return *postpone("paced", "not sent yet, to stay within Stripe's rate limit", 0), nil
 		}
 		a := s.e.postBatch(ctx, token, batch)
 		o, _ := s.e.classify(a)
@@ -256,7 +256,8 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 // response to the request for a session.
 func (s *Stream) noSessionOutcome(a *response) exporter.Outcome {
 	if a.taken {
-		return *pauseLane(payload.Problemf("livemode_mismatch", "the session came from the wrong mode: check key and URL, then restart"))
+		return *pauseLane(payload.Problemf("livemode_mismatch", "Stripe's meter event stream answered in another mode "+
+			"(test or live) than the key's: check the lane's key and url, then restart weir"))
 	}
 	o, _ := s.e.classify(a)
 	if o.Health == exporter.Blocked {
@@ -267,6 +268,6 @@ func (s *Stream) noSessionOutcome(a *response) exporter.Outcome {
 		o.Health = exporter.Unauthorized
 	}
 	o.Kind, o.Cost = exporter.Retry, machine.Unsent
-	o.Detail = sanitize.Answer(fmt.Sprintf("no session of the stream: %s", o.Detail))
+	o.Detail = sanitize.Answer(fmt.Sprintf("weir couldn't log in to Stripe's meter event stream: %s", o.Detail))
 	return o
 }

@@ -13,7 +13,7 @@ import (
 // machine.Store.Hurry makes it due.
 func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool) *Exporter {
 	holding := *e
-	holding.doubled = twice
+	holding.billedTwice = twice
 	holding.stream = newStream(&holding)
 	return &holding
 }
@@ -21,5 +21,5 @@ func (e *Exporter) Holding(twice func(customer, meter string, at time.Time) bool
 // admitSubscriptions returns an outcome if the event would be billed twice.
 func (e *Exporter) admitSubscriptions(ev *payload.Event) *exporter.Outcome {
 	usage := doublebilling.Usage{Customer: ev.Customer, Meter: ev.Meter, Value: ev.Value, At: time.Unix(ev.Timestamp, 0)}
-	return doublebilling.Hold(e.doubled, usage)
+	return doublebilling.Hold(e.billedTwice, usage)
 }

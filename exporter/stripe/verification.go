@@ -15,11 +15,11 @@ import (
 // The meter event stream responds with 200 even to events that it later drops, whereas a single call is validated at
 // once. So A METER'S ITEMS OVERFLOW TO THE STREAM ONLY WHILE RECENT SINGLE CALLS VERIFY THAT STRIPE ACCEPTS THEM:
 //
-//	a single call for the meter        then
-//	is accepted                        its items may overflow for verifiedFor
-//	is refused for the meter           none do until the next acceptance
-//	is refused for its customer        that customer's don't, until one of them is accepted
-//	is refused for an unknown reason   none do until the next acceptance
+//	if a single call for the meter     then
+//	is accepted                        the meter's items may overflow for the time verifiedFor
+//	is refused for the meter           none of them may, until a single call is accepted again
+//	is refused for its customer        that customer's items may not, until one of them is accepted
+//	is refused for an unknown reason   none of them may, until a single call is accepted again
 //
 // Events that were streamed just before a refusal may have been dropped. That period is reported as an exporter.Lapse,
 // and the reconciler later checks its items against Stripe's sums.
@@ -36,7 +36,8 @@ const (
 	maxRefusedCustomers = 10_000
 )
 
-// verification has what the latest single calls say about meters and customers. It is safe for concurrent use.
+// verification records which meters and customers Stripe has accepted or refused in its latest single calls. It is safe
+// for concurrent use.
 type verification struct {
 	features map[string]Feature
 	lapsed   chan struct{} // signalled when lapses has entries
@@ -83,8 +84,8 @@ func newVerification(features map[string]Feature) *verification {
 	}
 }
 
-// hear records what the outcome of a single call says about its meter and its customer.
-func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) {
+// recordSingleCall records whether Stripe has accepted or refused the meter and the customer of a single call.
+func (e *Exporter) recordSingleCall(ev *payload.Event, o exporter.Outcome, began time.Time) {
 	if !e.cfg.overflows() || ev.Cancel != nil {
 		return
 	}
@@ -98,8 +99,8 @@ func (e *Exporter) hear(ev *payload.Event, o exporter.Outcome, began time.Time) 
 }
 
 // accept records an accepted single call. That clears only the refusals from before the call began. adds says whether
-// the meter adds up its events. If it doesn't, it is forgotten: it may have been replaced by a meter with another
-// formula.
+// the meter adds up its events. If it doesn't, its record is deleted: the meter may have been replaced by one with
+// another formula.
 func (v *verification) accept(ev *payload.Event, adds bool, began, now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -179,12 +180,14 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
+// announce wakes the callers of awaitCustomers. mu must be held.
 func (v *verification) announce() {
 	close(v.verdict)
 	v.verdict = make(chan struct{})
 }
 
-// addLapse notes that the stream may have dropped events between a time and a refusal.
+// addLapse records that the stream may have dropped events between from and the refusal r. If customers is nil, that
+// concerns all customers of the meter.
 func (v *verification) addLapse(meter string, customers []string, from time.Time, r refusedCall) {
 	from = from.Add(-validatedWithin)
 	key := lapseKey{meter: meter, forAll: customers == nil}
@@ -248,7 +251,7 @@ func (v *verification) names(now time.Time) map[string]string {
 	return v.byName
 }
 
-// withhold returns the outcome of a member that must not be sent to the stream now, or nil. awaitsCustomer is true if
+// withhold returns the outcome of a batch's member that must not be sent to the stream now, or nil. awaitsCustomer is true if
 // the reason is that Stripe has refused the member's customer. The caller then passes the member to awaitCustomers,
 // which may replace the outcome.
 //
@@ -263,13 +266,16 @@ func (v *verification) withhold(m member, now time.Time) (held *exporter.Outcome
 	case meter == nil: // another relay has chosen its route
 		return nil, false
 	case !m.item.Untried && concernsMeter(meter.refused.outcome.Code):
-		return postpone(codeUnverified, "it must be repeated on the stream, and Stripe refuses its meter", verifiedFor), false
+		return postpone(codeUnverified, "waits while Stripe refuses events of this meter: "+
+			"the item must be resent by the meter event stream, which would drop it silently", verifiedFor), false
 	case !m.item.Untried:
 		return nil, false
 	case !meter.isVerified(now):
-		return postpone(codeUnverified, "no single call has lately been accepted for its meter", time.Millisecond), false
+		return postpone(codeUnverified, "waits until Stripe's regular API accepts an event of this meter, "+
+			"since the meter event stream can drop events silently", time.Millisecond), false
 	case customerRefused:
-		return postpone(codeUnverified, "Stripe has refused a single call for its customer", customerVerdictWait), true
+		return postpone(codeUnverified, "waits, because Stripe has just refused another event of this customer",
+			customerVerdictWait), true
 	}
 	return nil, false
 }
@@ -278,7 +284,7 @@ func (v *verification) withhold(m member, now time.Time) (held *exporter.Outcome
 // verified its meter or customer.
 const codeUnverified = "unvouched"
 
-// awaitCustomers waits for the next single call of each member's customer, whom Stripe has refused before. That call is
+// awaitCustomers takes members whose customers Stripe has refused, and waits for each one's next single call. That call is
 // usually in flight already, which is why the member overflowed. If Stripe refuses the customer again after the member
 // was claimed, the member is quarantined with the same reason. If Stripe accepts the call, the member is due at once.
 // Without this, a large backlog of an unknown customer would be quarantined at only one item for each claim.

@@ -27,7 +27,8 @@ func parseNetworks(texts []string) (networks, error) {
 type addressError struct{ address netip.Addr }
 
 func (e *addressError) Error() string {
-	return fmt.Sprintf("%s isn't on the public internet: if the receiver is there, add its network to networks", e.address)
+	return fmt.Sprintf("%s isn't on the public internet: if the receiver is there, "+
+		"add its network to the lane's setting networks", e.address)
 }
 
 // reserved are the networks that aren't the public internet, though netip takes them for global unicast, and those whose addresses

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-relay/weir/exporter"
 	"github.com/weir-relay/weir/exporter/internal/risk"
 	"github.com/weir-relay/weir/internal/base/sanitize"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // tolerance is how far the clocks of sender and receiver may differ before receivers refuse signatures.
@@ -43,8 +44,9 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	}
 	date, err := http.ParseTime(response.Header.Get("Date"))
 	if ahead := e.now().Sub(date).Round(time.Second); err == nil && ahead.Abs() > tolerance {
-		return risk.Failed("synchronise the clocks of both",
-			"this machine's clock and the receiver's differ by %v: it will refuse signatures", ahead.Abs())
+		return risk.Failed("synchronise the clocks of both machines",
+			"this machine's clock and the receiver's differ by %s, so the receiver will refuse weir's signatures",
+			units.Age(ahead.Abs()))
 	}
 	if isRedirect(moved.status) {
 		return []exporter.Finding{{

@@ -19,7 +19,8 @@ import (
 // Receivers use statuses as they like. So none of these rules rejects an item, and nothing is lost while a receiver is
 // being deployed. Only the statuses of Settings.RejectStatuses do.
 var rules = slices.Concat(verdict.HTTP{
-	{"the address isn't allowed: see networks", func(a *transmit.Response) bool { return !a.Sent && errors.As(a.Err, new(*addressError)) },
+	{"the receiver's address isn't allowed by the lane's setting networks",
+		func(a *transmit.Response) bool { return !a.Sent && errors.As(a.Err, new(*addressError)) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "address_not_allowed"},
 }, verdict.NoResponse, verdict.HTTP{
 	{"taken", func(a *transmit.Response) bool { return a.Status >= 200 && a.Status < 300 },
@@ -28,29 +29,30 @@ var rules = slices.Concat(verdict.HTTP{
 	// Not now.
 	{"too many requests", verdict.Status(http.StatusTooManyRequests),
 		exporter.Retry, exporter.RateLimited, machine.Waived, ""},
-	{"not now, and it says when", func(a *transmit.Response) bool {
+	{"the receiver asks weir to retry later", func(a *transmit.Response) bool {
 		return (a.Status == http.StatusServiceUnavailable || a.Status == http.StatusLocked) && transmit.RetryAfter(a.Header) > 0
 	}, exporter.Retry, exporter.RateLimited, machine.Waived, ""},
-	{"taken earlier, or still being processed: the next attempt shows which", verdict.Status(http.StatusConflict),
+	{"the receiver reports a conflict, and may still be processing an earlier attempt", verdict.Status(http.StatusConflict),
 		exporter.Retry, exporter.Busy, machine.Counted, ""},
 
 	// The lane's trouble.
-	{"secret or token refused", verdict.Status(http.StatusUnauthorized, http.StatusForbidden),
+	{"the receiver refused the lane's secret or token", verdict.Status(http.StatusUnauthorized, http.StatusForbidden),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
 	{"the proxy asks for a login", verdict.Status(http.StatusProxyAuthRequired),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
-	{"the endpoint is gone: correct url", verdict.Status(http.StatusGone),
+	{"the endpoint is gone: correct the lane's url", verdict.Status(http.StatusGone),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, ""},
 	{"the receiver redirects", func(a *transmit.Response) bool { return isRedirect(a.Status) },
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "redirected"},
 
-	{"trouble of the receiver, or of something in front of it", verdict.Always[transmit.Response],
+	{"the receiver or its proxy returned an error", verdict.Always[transmit.Response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, ""},
 })
 
 // rejection takes the place of rules for a status that rejects.
 var rejection = verdict.HTTP{
-	{"this body is refused", verdict.Always[transmit.Response], exporter.Rejected, exporter.Healthy, machine.Counted, ""},
+	{"the receiver refused this message", verdict.Always[transmit.Response],
+		exporter.Rejected, exporter.Healthy, machine.Counted, ""},
 }
 
 // classify returns the outcome that a response means.

@@ -126,7 +126,8 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Mes
 		return exporter.Outcome{Kind: exporter.Rejected, Health: exporter.NotCalled, Code: "payload_invalid", Detail: "the payload can't be encoded"}
 	}
 	if int64(len(body)) > e.settings.MaxBody {
-		return exporter.Outcome{Kind: exporter.Rejected, Health: exporter.NotCalled, Code: "too_large", Detail: "the body is larger than max_body"}
+		return exporter.Outcome{Kind: exporter.Rejected, Health: exporter.NotCalled, Code: "too_large",
+			Detail: "the body is larger than the lane's setting max_body allows"}
 	}
 	r, err := e.request(ctx, item, body, header, e.now())
 	if err != nil {
@@ -134,7 +135,8 @@ func (e *Exporter) send(ctx context.Context, item *machine.Item, m *envelope.Mes
 	}
 	response := e.post(r)
 	if m.Enveloped && response.Status == http.StatusRequestHeaderFieldsTooLarge {
-		o := envelope.Problemf(envelope.CodeHeadersTooLarge, "the receiver responds with 431: raise its limit for headers").Outcome(item)
+		o := envelope.Problemf(envelope.CodeHeadersTooLarge, "the receiver refused the headers as too large (HTTP 431): "+
+			"raise its limit for headers").Outcome(item)
 		o.Health = exporter.Healthy
 		o.Mendable = true
 		return o

@@ -28,7 +28,8 @@ func parseKeys(text string) (keys, error) {
 		encoded, ok := strings.CutPrefix(line, secretPrefix)
 		key, err := base64.StdEncoding.DecodeString(encoded)
 		if !ok || err != nil || len(key) < 24 || len(key) > 64 {
-			return nil, fmt.Errorf("line %d is not a signing secret: write whsec_ and 24 to 64 random bytes in Base64, such as echo whsec_$(openssl rand -base64 32) makes", len(all)+1)
+			return nil, fmt.Errorf("line %d is not a signing secret: write whsec_ and 24 to 64 random bytes in Base64. "+
+				"To make one, run: echo whsec_$(openssl rand -base64 32)", len(all)+1)
 		}
 		all = append(all, key)
 	}

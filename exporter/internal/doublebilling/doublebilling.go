@@ -1,5 +1,5 @@
-// Package doublebilling keeps back the usage that two subscriptions, prices or contracts would each bill, in the same way for
-// all providers. Package periods finds out whose usage that is.
+// Package doublebilling holds back usage that would be billed twice, because two of the customer's subscriptions, prices
+// or contracts cover its meter. All providers share this rule. Package periods finds the customers that are affected.
 package doublebilling
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/weir-relay/weir/machine"
 )
 
-// Test reports whether a customer's usage of a meter at some time would be billed twice. With nil, none would.
+// Test reports whether a customer's usage of a meter at some time would be billed twice. A nil Test means never.
 type Test = func(customer, meter string, at time.Time) bool
 
 // Usage is what an item reports.
@@ -22,10 +22,11 @@ type Usage struct {
 	At              time.Time
 }
 
-// Hold returns an outcome that keeps an item back if its usage would be billed twice, and otherwise nil. A credit is sent.
+// Hold returns an outcome that keeps an item back if its usage would be billed twice, and otherwise nil. Negative
+// usage is never held back.
 //
-// An item that may have been sent before is kept back too, as after a timeout, a crash or a failover. If the provider
-// lacks the item, a repeat would be billed twice.
+// An item is held back even if it may have been sent before, as after a timeout, a crash or a failover. If that attempt
+// didn't arrive, both subscriptions would bill the resend.
 func Hold(twice Test, u Usage) *exporter.Outcome {
 	if twice == nil || strings.HasPrefix(u.Value, "-") || !twice(u.Customer, u.Meter, u.At) {
 		return nil
@@ -37,7 +38,7 @@ func Hold(twice Test, u Usage) *exporter.Outcome {
 		After:  machine.Indefinitely,
 		Wait:   machine.Wait{Reason: onpurpose.TwoSubscriptions, Key: onpurpose.HoldKey(u.Customer, u.Meter)},
 		Code:   onpurpose.TwoSubscriptions,
-		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would each bill it; it is sent once one " +
-			"is gone, and no draft invoice of theirs can take it"),
+		Detail: sanitize.Detail("two subscriptions or prices of " + u.Customer + " would both bill this usage. " +
+			"It is sent once one of the two has ended, and no draft invoice of either can take it"),
 	}
 }

@@ -20,7 +20,8 @@ type Lane struct {
 func (l Lane) Validate(wrong *setting.Problems) {
 	plain, err := l.appendLines(nil, l.Settings.Headers)
 	wrong.Check(err == nil, "headers", "%v", err)
-	wrong.Check(index(plain, "authorization") < 0, "headers", "has Authorization, and weir shows this setting: move it to secret_headers")
+	wrong.Check(index(plain, "authorization") < 0, "headers", "has the header Authorization, "+
+		"but weir doesn't hide this setting in its output: move the header to secret_headers")
 	err = l.Settings.SecretHeaders.Require(func(text string) error {
 		_, err := l.appendLines(slices.Clone(plain), text)
 		return err
@@ -64,7 +65,8 @@ func (l Lane) Message(item *machine.Item) (Message, *Problem) {
 	m, problem := read(item.Payload)
 	if !l.Settings.Envelopes {
 		if m.Enveloped {
-			return Message{}, Problemf(CodeOff, "the payload is an envelope: set envelopes: true for the lane")
+			return Message{}, Problemf(CodeOff, "the payload is an envelope (a body with headers), "+
+				"which this lane doesn't allow: set envelopes: true for the lane")
 		}
 		return Message{Body: item.Payload, Headers: fixed}, nil // also if it only resembles an envelope
 	}
@@ -95,7 +97,7 @@ func (l Lane) checkHeaders(own, fixed []Header) *Problem {
 		case index(fixed, name) >= 0 || matches(name, l.Rules.LaneOnly...):
 			return Problemf(CodeHeaderReserved, "only the lane's settings may set the header %.60q: leave it out", h.Name)
 		case seen[name]:
-			return Problemf(CodeHeaderInvalid, "the header %.60q is given twice, perhaps in another case: keep one", h.Name)
+			return Problemf(CodeHeaderInvalid, "the header %.60q is given twice, perhaps once in capitals: keep one", h.Name)
 		}
 		seen[name] = true
 	}

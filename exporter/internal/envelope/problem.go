@@ -45,7 +45,7 @@ func (p *Problem) Outcome(item *machine.Item) exporter.Outcome {
 		o.Cost = machine.Unsent
 	case !item.FirstAttempt:
 		o.Kind = exporter.Uncertain
-		o.Detail = "an earlier attempt may have arrived; now " + p.Detail
+		o.Detail = "an earlier attempt may have arrived, and this one failed: " + p.Detail
 	}
 	o.Detail = sanitize.Detail(o.Detail)
 	return o

@@ -36,9 +36,9 @@ func (r Rules) check(h Header) *Problem {
 	case h.Name == "" || len(h.Name) > maxName || !valid.Visible(h.Name):
 		return Problemf(CodeHeaderInvalid, "has an invalid name: use 1 to %d ASCII characters, without spaces or line breaks", maxName)
 	case h.Is("traceparent"):
-		return Problemf(CodeHeaderReserved, "is weir's own: put its value into the item's column traceparent")
+		return Problemf(CodeHeaderReserved, "is set by weir itself: put its value into the item's column traceparent")
 	case matches(h.Name, "weir-*"):
-		return Problemf(CodeHeaderReserved, "is weir's own: rename it or leave it out")
+		return Problemf(CodeHeaderReserved, "is set by weir itself: rename it or leave it out")
 	case matches(h.Name, r.Reserved...):
 		return Problemf(CodeHeaderReserved, "is reserved in %s lanes: rename it or leave it out", r.Destination)
 	case strings.ContainsAny(h.Value, "\r\n"):

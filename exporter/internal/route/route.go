@@ -80,7 +80,8 @@ const maxKind = 63
 
 // Validate adds what is wrong with the rule. pattern names the pattern's setting.
 func (r Rule) Validate(wrong *setting.Problems, pattern setting.Path) {
-	wrong.Check(!r.Varies() || len(r.Kinds) > 0, "kinds", "is missing: %s has {kind}, so list each subject_kind that may stand there", pattern)
+	wrong.Check(!r.Varies() || len(r.Kinds) > 0, "kinds", "is missing: %s has {kind}, so list each subject_kind that may "+
+		"replace it", pattern)
 	wrong.Check(r.Varies() || len(r.Kinds) == 0, "kinds", "has no effect: write {kind} in %s, or remove the list", pattern)
 	for i, kind := range r.Kinds {
 		wrong.Check(plain.MatchString(kind) && len(kind) <= maxKind, "kinds",
@@ -91,7 +92,8 @@ func (r Rule) Validate(wrong *setting.Problems, pattern setting.Path) {
 
 // Unlisted returns the outcome of an item for which Name has no name.
 func Unlisted(item *machine.Item) exporter.Outcome {
-	return Hold(item, exporter.NotCalled, CodeUnlisted, fmt.Sprintf("the lane doesn't allow the kind %q: add it to kinds", item.SubjectKind))
+	return Hold(item, exporter.NotCalled, CodeUnlisted, fmt.Sprintf("the lane doesn't allow the subject_kind %q: "+
+		"add it to the lane's setting kinds", item.SubjectKind))
 }
 
 // Hold returns the outcome of an item whose name is missing or forbidden. Nothing of this attempt may have been stored.
@@ -102,7 +104,7 @@ func Hold(item *machine.Item, health exporter.Health, code, why string) exporter
 	o := exporter.Outcome{Kind: exporter.Quarantined, Health: health, Code: code, Mendable: true}
 	if !item.FirstAttempt {
 		o.Kind = exporter.Uncertain
-		why = "an earlier attempt may have arrived; now " + why
+		why = "an earlier attempt may have arrived, and this one failed: " + why
 	}
 	o.Detail = sanitize.Answer(why)
 	return o

@@ -20,11 +20,12 @@ type HTTP = Table[transmit.Response]
 
 // NoResponse covers all requests that have got none.
 var NoResponse = HTTP{
-	{"given up before sending", func(a *transmit.Response) bool { return !a.Sent && errors.Is(a.Err, context.Canceled) },
+	{"weir cancelled the attempt before sending",
+		func(a *transmit.Response) bool { return !a.Sent && errors.Is(a.Err, context.Canceled) },
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
-	{"never sent: no name, no route, no handshake, no time", func(a *transmit.Response) bool { return !a.Sent },
+	{"not sent, because weir couldn't connect", func(a *transmit.Response) bool { return !a.Sent },
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "unreachable"},
-	{"given up after sending", func(a *transmit.Response) bool { return errors.Is(a.Err, context.Canceled) },
+	{"weir stopped waiting for the response", func(a *transmit.Response) bool { return errors.Is(a.Err, context.Canceled) },
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
 	{"no response in time", func(a *transmit.Response) bool { return errors.Is(a.Err, context.DeadlineExceeded) },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},

@@ -13,13 +13,13 @@ func RepeatAdvice(keys []string) string {
 	switch {
 	case slices.Contains(keys, "timestamp"):
 		return "Send the event's own time instead of now(), so that a repeat has the same payload. " +
-			"Keep the subject_ref: with a new one, the event is billed twice. Only another event gets another."
+			"Keep the subject_ref: with a new one, the event is billed twice. Use a new subject_ref only for a new event."
 	case slices.Contains(keys, "value"):
-		return "The first value counts. To correct it, enqueue only the difference, with a subject_ref of " +
-			"its own that is the same in each retry."
+		return "weir keeps the first value. To correct it, enqueue only the difference, under a new subject_ref " +
+			"that stays the same if you retry."
 	}
-	return "A repeat must have the payload that its event first had. Only another event gets another " +
-		"subject_ref: with a new one, this one is sent twice."
+	return "When you enqueue an event again, give it the same payload as the first time. Use a new " +
+		"subject_ref only for a new event, or this event is sent twice."
 }
 
 // Unsent returns the names of the fields that no billing provider gets, sorted.

@@ -105,13 +105,13 @@ func unquote(raw json.RawMessage) (string, bool) {
 
 // needs says what a field that is missing should hold.
 var needs = map[string]string{
-	"customer":  "need Stripe's customer, as in cus_Q1",
-	"meter":     "need the meter's event_name, or a feature",
-	"value":     "need a number, or a string that holds one",
-	"timestamp": "need when the usage happened, as in 2026-03-01T12:00:00Z",
-	"feature":   "need its name, or a meter",
-	"cancel":    "need the identifier of the event",
-	"original":  "need the identifier of the event, or no such field",
+	"customer":  "set it to the id of Stripe's customer, as in cus_Q1",
+	"meter":     "set it to the meter's event_name, or name a feature instead",
+	"value":     "set it to a number, or a string that holds one",
+	"timestamp": "set it to the time of the usage, as in 2026-03-01T12:00:00Z",
+	"feature":   "set it to the name of a feature, or name a meter instead",
+	"cancel":    "set it to the identifier of the event to cancel",
+	"original":  "set it to the identifier of the event to correct, or leave it out",
 }
 
 // known are the fields with a meaning. Others are for people, unless one is a misspelt known field.
@@ -129,7 +129,7 @@ func (f Fields) lacks(name, how string) *Problem {
 	slices.Sort(others)
 	detail := name + " is " + how + ": " + needs[name]
 	if len(others) > 0 {
-		detail += "; is it meant by " + strings.Join(others[:min(len(others), 3)], ", ") + "?"
+		detail += "; did you name it " + strings.Join(others[:min(len(others), 3)], ", ") + "?"
 	}
 	return &Problem{"no_" + name, detail}
 }

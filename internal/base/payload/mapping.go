@@ -77,7 +77,7 @@ func (m Mapping) Validate(meters map[string]MeterConfig) error {
 	wrong.Check(m.Version != "" || len(m.Features) == 0, "version", "is missing: items that name a feature are checked against it")
 	seen := map[string]MeterConfig{}
 	for name, f := range sorted.Map(m.Features) {
-		wrong.Check(Short(name), "features", "%s is no name of a feature: need 1 to %d printable characters", name, MaxText)
+		wrong.Check(Short(name), "features", "%s is not a feature's name: use 1 to %d printable characters", name, MaxText)
 		keys, where := meters[f.Meter], setting.Text("meters."+f.Meter)
 		if first, ok := seen[f.Meter]; ok {
 			keys, where = first, "another feature of its meter"
@@ -101,10 +101,11 @@ func (f Feature) validate(keys, known MeterConfig, where setting.Text) error {
 	wrong.Check(f.Meter == "" || Short(f.Meter), "meter", noEvent, f.Meter, MaxText)
 	wrong.Word("format", string(cmp.Or(f.Format, Integer)), string(Integer), string(Decimal))
 	wrong.Word("mode", string(cmp.Or(f.Mode, Live)), string(Live), string(Test))
-	wrong.Check(f.Account == "" || IsAccount(f.Account), "account", "%s is no account: write acct_…, or leave it empty", f.Account)
+	wrong.Check(f.Account == "" || IsAccount(f.Account), "account", "%s is not an account: write acct_…, or leave it empty",
+		f.Account)
 	for _, d := range f.Dimensions {
 		wrong.Check(Key(d) && d != keys.CustomerKey && d != keys.ValueKey, "dimensions",
-			"%s is no payload key besides those of customer and value", d)
+			"%s can't be a dimension: use a payload key other than the customer's and the value's", d)
 	}
 	return wrong.Err()
 }
@@ -112,7 +113,7 @@ func (f Feature) validate(keys, known MeterConfig, where setting.Text) error {
 // admits returns why the feature's rules don't admit an event, or nil.
 func (ft *Feature) admits(e *Event, f Fields) *Problem {
 	if ft.Format != Decimal && strings.Contains(e.Value, ".") {
-		return Problemf("invalid_value", "value %s is not whole, and the feature's format is %s", e.Value, Integer)
+		return Problemf("invalid_value", "value %s is not a whole number, but the feature's format is %s", e.Value, Integer)
 	}
 	for key := range e.Dimensions {
 		if !slices.Contains(ft.Dimensions, key) {
@@ -130,7 +131,8 @@ func (ft *Feature) admits(e *Event, f Fields) *Problem {
 		}
 	}
 	if began := time.Unix(start, 0); began.Before(ft.Cutover) {
-		return Problemf("period_buffered", "its period began at %s, before the feature's cutover at %s: the former reporter reports it",
+		return Problemf("period_buffered", "the usage's period began at %s, before the feature's cutover to weir at %s, "+
+			"so your previous reporting job sends it",
 			began.UTC().Format(time.RFC3339), ft.Cutover.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -152,7 +154,7 @@ func (m MeterConfig) WithDefaults() MeterConfig {
 // SetDefaults sets the defaults of a meter in a file.
 func (m *MeterConfig) SetDefaults() { *m = m.WithDefaults() }
 
-const noEvent = "%s is no event_name: need 1 to %d printable characters"
+const noEvent = "%s is not an event_name: use 1 to %d printable characters"
 
 // ValidateMeters checks meters by their event names.
 func ValidateMeters(meters map[string]MeterConfig) (wrong setting.Problems) {
@@ -164,7 +166,7 @@ func ValidateMeters(meters map[string]MeterConfig) (wrong setting.Problems) {
 }
 
 func (m MeterConfig) problems() (wrong setting.Problems) {
-	const noKey = "%s is no payload key: need 1 to %d letters, digits, _, - or ."
+	const noKey = "%s is not a payload key: use 1 to %d letters, digits, _, - or ."
 	wrong.Check(Key(m.CustomerKey), "customer_key", noKey, m.CustomerKey, MaxText)
 	wrong.Check(Key(m.ValueKey), "value_key", noKey, m.ValueKey, MaxText)
 	wrong.Check(m.CustomerKey != m.ValueKey, "value_key", "is the customer_key too: name the meter's two payload keys")
@@ -187,7 +189,8 @@ type Event struct {
 func (e *Event) fits() *Problem {
 	for key := range e.Dimensions {
 		if key == e.Keys.CustomerKey || key == e.Keys.ValueKey {
-			return Problemf("dimensions_invalid", "dimension %q is the meter's key for the customer or the value", key)
+			return Problemf("dimensions_invalid", "dimension %q has the name that the meter uses for the customer or the "+
+				"value: rename the dimension", key)
 		}
 	}
 	return nil

@@ -82,19 +82,22 @@ func (r *Reader) address(item Item, f *Feature) *Problem {
 	own := r.Account
 	switch {
 	case item.Mode != string(r.Mode):
-		return Problemf("mode_mismatch", "the item is for mode %q, the key is for %q", item.Mode, r.Mode)
+		return Problemf("mode_mismatch", "the item is for mode %q, but the lane's API key is for %q", item.Mode, r.Mode)
 	case f.Mode != "" && f.Mode != r.Mode:
-		return Problemf("mode_mismatch", "the feature is reported in mode %q only, the key is for %q", f.Mode, r.Mode)
+		return Problemf("mode_mismatch", "the feature is reported in mode %q only, but the lane's API key is for %q",
+			f.Mode, r.Mode)
 	case item.Account == "" && f.Account != "":
-		return Problemf("no_account", "the item names no account, and its feature needs %s", f.Account)
+		return Problemf("no_account", "the item has no destination_account, but its feature needs %s", f.Account)
 	case item.Account == "" && r.Connect:
-		return Problemf("no_account", "the item names no account, and the lane sends to connected ones: %s", own)
+		return Problemf("no_account", "the item has no destination_account, but the lane sends to the connected account %s", own)
 	case item.Account != "" && own == "":
-		return Problemf("no_account", "the item is for %s, and no account is configured: set it, then requeue", item.Account)
+		return Problemf("no_account", "the item is for the account %s, but the lane names no account: "+
+			"set the lane's account, then requeue", item.Account)
 	case item.Account != "" && item.Account != own:
-		return Problemf("account_mismatch", "the item is for %s, this exporter sends to %s", item.Account, own)
+		return Problemf("account_mismatch", "the item is for the account %s, but the lane sends to %s", item.Account, own)
 	case f.Account != "" && f.Account != own:
-		return Problemf("account_mismatch", "the feature is reported to %s, this exporter sends to %s", f.Account, cmp.Or(own, "the key's own"))
+		return Problemf("account_mismatch", "the feature is reported to the account %s, but the lane sends to %s",
+			f.Account, cmp.Or(own, "its API key's account"))
 	}
 	return nil
 }
@@ -124,12 +127,15 @@ func (r *Reader) route(f Fields, version string, earlier *Feature) (route, *Prob
 	switch {
 	case !ok:
 		return route{}, Problemf("feature_unmapped",
-			"the mapping has no feature %q, and the payload names no meter: map it, then requeue", name)
+			"the mapping has no feature %q, and the payload names no meter: add the feature to the lane's mapping, then requeue",
+			name)
 	case version != m.Version && !slices.Contains(m.AcceptedVersions, version):
 		return route{}, Problemf("mapping_changed",
-			"the item has mapping version %q, the lane has %q: if the lane may send it, add it to accepted_versions, then requeue", version, m.Version)
+			"the item has mapping version %q, but the lane has %q: if the lane may send the item, "+
+				"add the item's version to accepted_versions, then requeue", version, m.Version)
 	case feature.Buffered:
-		return route{}, Problemf("feature_buffered", "the feature %q is buffered: another reporter sends its usage", name)
+		return route{}, Problemf("feature_buffered", "the mapping marks the feature %q as buffered, "+
+			"so another job of yours reports its usage, and weir doesn't", name)
 	}
 	return route{feature.Meter, feature.Keys(r.Meters), &feature}, nil
 }
@@ -141,11 +147,13 @@ const Billed = "billed"
 // billed.
 func (f Fields) Verdict() *Problem {
 	if word, _ := f.Word("attribution"); word == "unresolved" {
-		return Problemf("attribution_unresolved", "the producer doesn't know whose usage this is")
+		return Problemf("attribution_unresolved", "the payload has attribution: unresolved, "+
+			"so your application didn't know which customer to bill")
 	}
 	if raw := f.Get("original_state"); raw != nil {
 		if word, ok := f.Word("original_state"); !ok || word != Billed {
-			return Problemf("original_ineligible", "the producer says that the item it corrects is %s, not %s", Clip(raw), Billed)
+			return Problemf("original_ineligible", "the payload's original_state says that the event to correct is %s, "+
+				"not %s, so there is nothing to correct", Clip(raw), Billed)
 		}
 	}
 	return nil
@@ -156,14 +164,15 @@ func (f Fields) Misplaced(kind string) *Problem {
 	if kind == Adjustment || f.Get("cancel") == nil {
 		return nil
 	}
-	return Problemf("payload_invalid", "cancel is for items of subject_kind %s, this one is of %s", Adjustment, kind)
+	return Problemf("payload_invalid", "cancel is only for items of subject_kind %s, but this item has the subject_kind %s",
+		Adjustment, kind)
 }
 
 // Check returns why an item of the kind could never be sent with the payload, whatever the configuration. It returns
 // nil if it could, and if the producer itself rules it out.
 func Check(kind string, payload []byte) *Problem {
 	if len(payload) > Max {
-		return Problemf("payload_invalid", "payload has %d bytes: need at most %d", len(payload), Max)
+		return Problemf("payload_invalid", "payload has %d bytes, but at most %d are allowed", len(payload), Max)
 	}
 	f, p := Parse(payload)
 	if p != nil || f.Verdict() != nil {
@@ -204,9 +213,9 @@ func Window(t, now time.Time) *Problem {
 	usage := t.UTC().Format(time.RFC3339)
 	switch {
 	case t.Before(now.Add(-Past)):
-		return Problemf("timestamp_window", "the usage of %s is more than 35 days old: Stripe refuses it", usage)
+		return Problemf("timestamp_window", "the usage is dated %s, and Stripe refuses usage that is more than 35 days old", usage)
 	case t.Sub(now)-Ahead > Patience:
-		return Problemf("timestamp_window", "the usage of %s lies more than a day in the future", usage)
+		return Problemf("timestamp_window", "the usage is dated %s, which is more than a day in the future", usage)
 	}
 	return nil
 }

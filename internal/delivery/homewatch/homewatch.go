@@ -30,7 +30,7 @@ type Status struct {
 
 func (s Status) String() string {
 	if s.Away {
-		return fmt.Sprintf("this database %s, and the original may be alive: run weir adopt", s.Kind)
+		return fmt.Sprintf("this database %s, and the original database may still be in use: run weir adopt", s.Kind)
 	}
 	return fmt.Sprintf("this database %s", s.Kind)
 }
@@ -236,7 +236,8 @@ func (h *Watch) Update(store *machine.Store, status Status) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if status.Away && h.status != status {
-		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History, "hint", "the original may be alive: run weir adopt",
+		h.log.Error("nothing is sent: this database "+status.Kind.String(), "history", status.History,
+			"hint", "the original database may still be in use: run weir adopt",
 			"problem", delivery.OnACopy.Code)
 	}
 	if h.store != nil && store != nil && h.store.Home() == store.Home() {

@@ -123,11 +123,13 @@ func (h *Watch) adopt(ctx context.Context, found home.Finding, w home.Witness) e
 	}
 	h.witness.Store(nil)
 	if loss == home.LacksNone {
-		h.log.Info("this database "+found.Kind.String()+", and knows of all that was sent; weir continues", "history", history)
+		h.log.Info("this database "+found.Kind.String()+", and has a record of every item that was sent; weir continues",
+			"history", history)
 		return nil
 	}
 	h.log.Warn("this database "+found.Kind.String()+"; weir continues", "history", history,
-		"hint", "commits may be lost, and items that an earlier copy may have sent too long ago become uncertain: run weir status")
+		"hint", "commits may be lost. Items become uncertain if the former database may have sent them, "+
+			"and their deduplication window has passed: run weir status")
 	return nil
 }
 
@@ -144,7 +146,7 @@ func (h *Watch) arrive(ctx context.Context, found home.Finding, w home.Witness, 
 		}
 	}
 	if recorded {
-		h.log.Warn("this relay has sent items from the former primary that this database may not know; weir continues",
+		h.log.Warn("this relay has sent items from the former primary that this database may have no record of; weir continues",
 			"history", history, "hint", "run weir status")
 		return true, nil
 	}

@@ -107,7 +107,8 @@ func (r *Runner) Problems() (all []problem.Case) {
 		case j.Problem == nil:
 			continue
 		case j.Bills && !j.began.IsZero() && time.Since(j.began) > harmsAfter:
-			s = streak{Since: j.began, Error: "a run hasn't ended for an hour", Fix: "end what it waits for in pg_stat_activity"}
+			s = streak{Since: j.began, Error: "a run hasn't ended for an hour", Fix: "look in pg_stat_activity for the " +
+				"session that blocks the job, and end that session"}
 		case s.Failures < 2 || j.Problem == Overdue && s.Lasted < patience:
 			continue
 		case j.Grace > 0:

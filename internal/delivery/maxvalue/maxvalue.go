@@ -52,7 +52,8 @@ func (l Limits) Hold(ctx context.Context, item *machine.Item, meter, value strin
 	if approved {
 		return nil
 	}
-	detail := fmt.Sprintf("its value is %s, and the max_value of %s is %s", units.Thousands(value), meter, units.Thousands(limit.String()))
+	detail := fmt.Sprintf("the value %s exceeds the max_value of meter %s, which is %s",
+		units.Thousands(value), meter, units.Thousands(limit.String()))
 	if !item.FirstAttempt {
 		detail += "; if that setting is new, the provider may have taken an earlier attempt"
 	}

@@ -107,7 +107,8 @@ func (p *Presence) Holds(lane string) (why string, changed <-chan struct{}) {
 	defer p.mu.Unlock()
 	switch {
 	case timeout.Left(p.until) <= 0:
-		why = "another relay may send this lane's usage elsewhere, since weir.relays can't be read and written"
+		why = "weir.relays can't be read and written, so this relay can't rule out that another relay sends this lane's " +
+			"usage elsewhere"
 	case p.me.Lanes[lane].Aside == home.NeedsName:
 		why = home.NeedsName + ": " + home.NameAdvice
 	case keyaccount.IsUnread(p.me.Lanes[lane].Aside):
@@ -115,7 +116,8 @@ func (p *Presence) Holds(lane string) (why string, changed <-chan struct{}) {
 	case p.me.Lanes[lane].Aside != "" && p.me.Destinations.Forbids(lane, p.me.Lanes[lane]) != "":
 		why = p.me.Lanes[lane].Aside + ": " + home.MoveAdvice(lane)
 	case p.me.Lanes[lane].Aside != "":
-		why = p.me.Lanes[lane].Aside + ": correct the settings of one of them, or stop that one, and this one takes over"
+		why = p.me.Lanes[lane].Aside + ": give both relays the same destination, or stop the other relay, " +
+			"so that this one takes over"
 	}
 	return why, p.changed
 }

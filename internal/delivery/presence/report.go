@@ -113,7 +113,8 @@ func (p *Presence) Report(ctx context.Context) error {
 	}
 	for _, lane := range unserved {
 		if !slices.Contains(waiting, lane) {
-			p.log.Error("items wait for a lane that no relay has", "lane", lane, "hint", "add the lane to the configuration, or correct the producer's column exporter",
+			p.log.Error("items wait for a lane that no relay has", "lane", lane,
+				"hint", "add the lane to the configuration, or correct the value that your application writes to the column exporter",
 				"problem", delivery.Unserved.Code)
 		}
 	}

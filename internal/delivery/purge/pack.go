@@ -75,7 +75,8 @@ SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 func (s Store) MayPack(ctx context.Context) error {
 	drops, err := fetch.Values[string](ctx, s.DB, "look for foreign keys", foreignKeysSQL)
 	if err == nil && len(drops) > 0 {
-		return fmt.Errorf("a foreign key refers to weir's items, so each keeps its 1,000 bytes: %s", drops[0])
+		return fmt.Errorf("a foreign key refers to weir's items, so weir can't pack them, "+
+			"and each keeps taking 1,000 bytes of disk. To drop the key, run: %s", drops[0])
 	}
 	return err
 }

@@ -70,12 +70,13 @@ func (in Inspector) checkGrowth(ctx context.Context, cases *problem.Found) error
 			continue
 		}
 		at := "lanes." + flow.Lane
-		fix := "record raw usage with a long every, which makes few items, or set " + at + ".keep to a shorter time"
+		fix := "record raw usage with a long interval (the setting every), which makes fewer items, or set " + at + ".keep to a shorter time"
 		if lane.Messages {
-			fix = "set " + at + ".remove to accepted, and its keep to a time such as 3d"
+			fix = "set " + at + ".remove to accepted, and " + at + ".keep to a time such as 3d"
 		}
-		cases.Add(TooLarge, fix+". Any keep that you set ends this warning: see docs/operate/sizing.md",
-			"lane %s got about %s in the last %s. With as many each day, its default keep of %s takes about %s", flow.Lane,
+		cases.Add(TooLarge, fix+". Setting keep to any value ends this warning: see docs/operate/sizing.md",
+			"lane %s got about %s in the last %s. At that rate, keeping them for %s (the default of keep) takes about "+
+				"%s of disk", flow.Lane,
 			units.Plural(flow.Items, "item"), units.Age(flow.Within), units.Age(lane.Keep),
 			units.Bytes(int64(bytes))).Lane = flow.Lane
 	}

@@ -35,7 +35,8 @@ const (
 )
 
 // errLocked is the failure of a slice that has packed nothing.
-var errLocked = errors.New("another transaction has locked those that are due: end it, as found in pg_stat_activity")
+var errLocked = errors.New("another transaction has locked the items that are due to be packed: " +
+	"find it in pg_stat_activity, and end it")
 
 // packPlace is how far all relays have come in packing a lane. The ids are those behind which the next slices begin.
 type packPlace struct {

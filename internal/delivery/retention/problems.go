@@ -16,7 +16,7 @@ var (
 	Failing = topic.Declare(problem.Kind{Code: "retention.failing", Severity: problem.Ticket,
 		Title: "Old rows aren't removed"})
 	Unconfirmed = topic.Declare(problem.Kind{Code: "retention.unconfirmed", Severity: problem.Ticket,
-		Title: "Old items stay"})
+		Title: "Old unconfirmed items aren't removed"})
 	TooLarge = topic.Declare(problem.Kind{Code: "retention.large", Severity: problem.Warning,
 		Title: "A lane will fill the disk"})
 )

@@ -70,7 +70,8 @@ func (all RowErrors) Unwrap() error {
 
 // Fix returns what to do.
 func (RowErrors) Fix() string {
-	return "end the transaction, or correct or drop the constraint or trigger, that the message names; other items don't wait"
+	return "if the error names a transaction, end it; if it names a constraint or trigger, correct or drop that. " +
+		"Other items don't wait"
 }
 
 // Keep adds the rows that err is about, if it has RowErrors, and returns nil then. It returns any other error. So a loop

@@ -76,13 +76,13 @@ BEGIN
         RAISE EXCEPTION 'weir.outbox: % %', flaw.name, flaw.why
             USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = flaw.name,
                   DETAIL = format('%s is %s.', flaw.name, to_json(left(to_jsonb(item) ->> flaw.name, 100))),
-                  HINT = 'Names of items are compared byte by byte: clean the text where it comes from.';
+                  HINT = 'weir compares these columns byte by byte to find duplicates. Clean the text in your application.';
     END IF;
     IF octet_length(item.payload::text) > 1048576 THEN
         RAISE EXCEPTION 'weir.outbox: payload has % bytes as text, at most 1048576 fit', octet_length(item.payload::text)
             USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
                   DETAIL = format('subject_ref is %s.', to_json(left(item.subject_ref, 100))),
-                  HINT = 'Keep in it what the provider is told, and nothing else.';
+                  HINT = 'Put only what the destination needs into the payload.';
     END IF;
 END
 $function$;

@@ -32,8 +32,8 @@ BEGIN
         EXIT WHEN FOUND;
     END LOOP;
     IF item IS NULL THEN
-        RAISE EXCEPTION 'weir.enqueue: item % is neither new nor visible', subject_ref
-            USING ERRCODE = 'no_data_found', HINT = 'Check the triggers on weir.outbox. If rows came in past them, run weir mend.';
+        RAISE EXCEPTION 'weir.enqueue: item % was not inserted, and no existing item with its identity was found', subject_ref
+            USING ERRCODE = 'no_data_found', HINT = 'Check the triggers on weir.outbox. If rows were inserted while they were disabled, run weir mend.';
     END IF;
     RETURN item;
 END

@@ -35,7 +35,7 @@ BEGIN
          LIMIT 1;
     END IF;
     IF FOUND THEN
-        RAISE EXCEPTION 'weir.%: this would leave half of item %', TG_TABLE_NAME, torn
+        RAISE EXCEPTION 'weir.%: this would remove only one of the two rows of item %, which are in weir.outbox and weir.deliveries', TG_TABLE_NAME, torn
             USING ERRCODE = 'restrict_violation',
                   HINT = 'To clean a test database, leave the schema weir out, and run weir test reset. '
                          'Elsewhere, use weir abandon to give items up, and weir gc to remove them.';

@@ -17,8 +17,8 @@ AS $function$
 BEGIN
     IF EXISTS (SELECT FROM pg_subscription_rel
                 WHERE srrelid IN ('weir.outbox'::regclass, 'weir.deliveries'::regclass) AND srsubstate <> 'r') THEN
-        RAISE EXCEPTION 'a subscription is still copying weir''s tables' USING ERRCODE = 'object_in_use',
-              HINT = 'What is missing may be on its way: wait until it has come.';
+        RAISE EXCEPTION 'a logical replication subscription is still copying weir''s tables' USING ERRCODE = 'object_in_use',
+              HINT = 'The missing rows may still arrive. Wait until the copy is complete.';
     END IF;
     INSERT INTO weir.deliveries (id, identity_hash, exporter, state, quarantine_reason, order_key, source)
     SELECT o.id, o.free_hash, o.exporter,

@@ -20,7 +20,7 @@ BEGIN
         RETURN coalesce(weir.text_problem(payload, 'cancel'),
                         CASE WHEN payload ->> 'received_at' IS NOT NULL THEN (weir.read_time(payload, 'received_at')).problem END);
     ELSIF payload ->> 'cancel' IS NOT NULL THEN
-        RETURN format('payload_invalid: cancel is for items of subject_kind adjustment, this one is of %s', subject_kind);
+        RETURN format('payload_invalid: cancel is only for items of subject_kind adjustment, but this item has the subject_kind %s', subject_kind);
     END IF;
     problem := coalesce(weir.text_problem(payload, 'customer'), weir.value_problem(payload));
     IF problem IS NOT NULL THEN

@@ -40,7 +40,7 @@ BEGIN
         RAISE EXCEPTION 'weir.outbox: payload of %: %', left(subject_ref, 100), substr(problem, strpos(problem, ': ') + 2)
             USING ERRCODE = 'check_violation', SCHEMA = 'weir', TABLE = 'outbox', COLUMN = 'payload',
                   DETAIL = 'The relay would quarantine it as ' || split_part(problem, ': ', 1) || '.',
-                  HINT = 'Correct the payload where it is made. Nothing was enqueued.';
+                  HINT = 'Correct the payload in your application. Nothing was enqueued.';
     END IF;
 END
 $function$;

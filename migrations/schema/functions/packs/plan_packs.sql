@@ -23,7 +23,7 @@ BEGIN
              WHERE pg_visible_in_snapshot(left_out, present)) uncounted
       WHERE c.source = 'usage' AND uncounted.inserted_at < now() - interval '24 hours';
     IF FOUND THEN
-        RAISE EXCEPTION 'raw usage that may repeat their events has waited over a day to be counted: weir doctor says why'
+        RAISE EXCEPTION 'some raw usage has waited over a day to be counted, and may duplicate the items to be packed: run weir doctor to see why'
             USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
 
