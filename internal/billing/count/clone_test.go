@@ -27,19 +27,19 @@ func TestCloneIsCheckedAgainstItsOriginal(t *testing.T) {
 	const replica = " SET LOCAL session_replication_role = replica;"
 	f.play(row("a", "09:00"), row("a", "10:00"), "alone a", "copy a b", row("a", "11:00"), row("b", "13:00"),
 		"a"+replica+"DELETE FROM weir.usage WHERE inserted_at = '2026-03-01T09:00Z'")
-	const fits = "give a time after 2026-03-01T10:00:00Z, and no later than 2026-03-01T13:00:00Z"
-	plan("b", "08:00", "both would bill them; "+fits)
-	plan("b", "10:00", "both would bill them; "+fits)
+	const fits = "Give a time after 2026-03-01T10:00:00Z, and no later than 2026-03-01T13:00:00Z"
+	plan("b", "08:00", "both databases would bill them. "+fits)
+	plan("b", "10:00", "both databases would bill them. "+fits)
 	plan("b", "13:00", "")
-	plan("b", "13:01", "neither would bill them; "+fits)
+	plan("b", "13:01", "neither database would bill them. "+fits)
 
 	f.play(`b INSERT INTO weir.outbox (tenant_key, subject_ref, mode, mapping_version, payload) VALUES ('t', 'own', 'test', '1', '{}')`,
 		"b"+replica+"UPDATE weir.outbox SET inserted_at = '2026-03-01T12:00Z' WHERE subject_ref = 'own'")
 	plan("b", "12:30", "no later than 2026-03-01T12:00:00Z")
 
 	f.play("a DELETE FROM weir.home", "b DELETE FROM weir.home; INSERT INTO weir.home (history) VALUES ('1/00000001/1')")
-	plan("a", "10:30", "this is the original")
+	plan("a", "10:30", "this database is the original")
 	f.play("b UPDATE weir.home SET adopted_as = 'template', history = " + machine.HistorySQL)
-	plan("a", "10:30", "this is the original")
+	plan("a", "10:30", "this database is the original")
 	plan("b", "10:30", "")
 }

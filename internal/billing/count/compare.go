@@ -24,7 +24,8 @@ func (c *Counter) compare(ctx context.Context) error {
 	}
 	plans := c.Plans()
 	if plans == nil {
-		return fmt.Errorf("%w: which relays there are isn't known: weir.relays can't be read and written", store.ErrBusy)
+		return fmt.Errorf("%w: this relay doesn't know which other relays are running, since it can't read and write "+
+			"weir.relays", store.ErrBusy)
 	}
 	text, err := json.Marshal(plans)
 	if err != nil {
@@ -55,7 +56,8 @@ func (c *Counter) compare(ctx context.Context) error {
 	if outdated || slices.ContainsFunc(found, mine) {
 		changed, err = c.store(ctx, plans)
 		if locks.IsLocked(err) {
-			c.log().Warn("this relay's meters aren't stored, since somebody has locked weir.meters; usage is counted by those in force",
+			c.log().Warn("this relay can't store its settings of meters, since a transaction has locked weir.meters; "+
+				"usage is counted by the stored settings meanwhile",
 				"retry_in", compareEvery, "error", store.Blame(ctx, c.DB, err, "weir.meters"))
 		} else if err != nil {
 			return err
@@ -85,7 +87,8 @@ func (c *Counter) store(ctx context.Context, plans []Plan) (changed int64, err e
 	}
 	held, err := NotePlans(ctx, c.DB, plans, c.once)
 	for _, meter := range held {
-		c.log().Info("no running relay has this meter, so its levels are held", "meter", meter, "hint", "see weir status")
+		c.log().Info("no running relay has this meter in its settings, so the meter's levels aren't billed for now",
+			"meter", meter, "hint", "see weir status")
 	}
 	return changed, err
 }
@@ -135,9 +138,9 @@ func (c *Counter) tell(found []Difference, mine func(Difference) bool) {
 		if slices.Contains(known, d) || slices.Contains(c.doubted, d.Meter) { // Admit has said why
 			continue
 		}
-		level, what := slog.LevelWarn, "another relay has other settings for a meter, which aren't in force"
+		level, what := slog.LevelWarn, "another relay's settings for a meter differ from the stored ones, which weir bills by"
 		if mine(d) {
-			what = "this relay has other settings for a meter than those in force"
+			what = "this relay's settings for a meter differ from the stored ones, which weir bills by"
 		}
 		if d.Mode() {
 			level = slog.LevelError

@@ -198,7 +198,8 @@ type Difference struct {
 }
 
 func (d Difference) String() string {
-	return fmt.Sprintf("relay %s has other settings for meter %s than those in force: %s", d.Relay, d.Meter, d.What)
+	return fmt.Sprintf("relay %s has settings for meter %s that aren't in force. In the stored settings, which weir "+
+		"bills by, %s", d.Relay, d.Meter, d.What)
 }
 
 // Mode reports whether the relay's key is of the other mode than the one in which the meter is billed.
@@ -210,15 +211,19 @@ func (d Difference) Shadow() bool { return d.shadow }
 // Mend returns what to do about it.
 func (d Difference) Mend() string {
 	if d.Mode() {
-		return "if the relay's key is the wrong one, replace it; if the meter shall change to the key's mode, run weir usage mode"
+		return "if the relay has the wrong API key, replace the key. To bill the meter in that key's mode (live or " +
+			"test), run weir usage mode"
 	}
 	switch {
 	case d.shadow && !d.billed:
-		return "weir bills nothing of this meter: run weir usage cutover to start, or put shadow: true back"
+		return "the meter is still in shadow mode, so weir counts its usage but bills none. To start billing, run weir " +
+			"usage cutover. Otherwise put shadow: true back"
 	case d.shadow:
-		return "weir bills this meter all the same: run weir usage cutover --back to stop, or remove shadow: true"
+		return "weir still bills this meter, since shadow: true applies only to a new meter. To stop billing, run weir " +
+			"usage cutover --back. Otherwise remove shadow: true"
 	}
-	return "correct the configuration of one of the relays; a new one holds as soon as the relays with the old one have ended"
+	return "give all relays the same settings for the meter. New settings take effect once the last relay with the old " +
+		"ones has stopped"
 }
 
 var differencesSQL = `

@@ -122,7 +122,8 @@ func (c *Counter) Status() Status {
 	defer c.mu.Unlock()
 	status := c.status
 	if status.Error == "" && !c.passing.IsZero() && time.Since(c.passing) > longestRivalry {
-		status.Error = "a pass has been waiting for Postgres for over a minute: look for it in pg_stat_activity"
+		status.Error = "an aggregation pass has been waiting for Postgres for over a minute: look for its query in " +
+			"pg_stat_activity"
 	}
 	return status
 }
@@ -178,7 +179,7 @@ func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 			_, err := divide.Divider{DB: c.DB, Label: c.Label}.Run(ctx)
 			return err
 		},
-		Failure: "windows aren't divided at late edges; trying again",
+		Failure: "weir couldn't split counted usage at a billing period's boundary that it learnt late; trying again",
 		First:   job.Never,
 		Every:   job.Never,
 		Wake:    torn,
@@ -189,12 +190,13 @@ func (c *Counter) dividing(torn <-chan struct{}) job.Job {
 // judging is the job that cuts wake if they leave out usage that may replace deleted rows.
 func (c *Counter) judging(doubts <-chan struct{}) job.Job {
 	return job.Job{
-		Run:     func(ctx context.Context) error { return pass.Judge(ctx, c.DB) },
-		Failure: "new rows of followed tables that may replace deleted ones aren't counted; trying again",
-		First:   job.Never,
-		Every:   job.Never,
-		Wake:    doubts,
-		Least:   cmp.Or(c.Interval, time.Second),
+		Run: func(ctx context.Context) error { return pass.Judge(ctx, c.DB) },
+		Failure: "weir couldn't check whether new rows of followed tables replace deleted ones, so those rows aren't " +
+			"counted yet; trying again",
+		First: job.Never,
+		Every: job.Never,
+		Wake:  doubts,
+		Least: cmp.Or(c.Interval, time.Second),
 	}
 }
 
@@ -210,9 +212,10 @@ func (c *Counter) startSum(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			c.log().Info("large transactions are counted with all other usage, which waits meanwhile", "transactions", ids, "reason", err)
+			c.log().Info("large transactions couldn't be added up separately, so all other usage waits until they are "+
+				"counted", "transactions", ids, "reason", err)
 		} else {
-			c.log().Info("large transactions were added up beside the other usage", "transactions", ids)
+			c.log().Info("large transactions were added up separately, so that they didn't delay other usage", "transactions", ids)
 		}
 		wait.Wake(c.summed)
 	})
@@ -240,7 +243,8 @@ func (c *Counter) waited(ctx context.Context, err error, took time.Duration) {
 		return
 	}
 	if c.timeouts++; c.timeouts == 2 {
-		c.log().Warn("usage waits for a lock", "error", store.Blame(ctx, c.DB, err, store.CutTables...))
+		c.log().Warn("usage isn't counted while another transaction holds a lock",
+			"error", store.Blame(ctx, c.DB, err, store.CutTables...))
 	}
 }
 
@@ -265,7 +269,8 @@ func (c *Counter) note(done pass.Cut, err error, took time.Duration) {
 			"problem", problem.Codes(delivery.CountingFails, SourceFails, Lags))
 	}
 	if done.Locked != "" && done.Locked != c.locker {
-		c.log().Warn("somebody has locked windows, whose usage waits; all other usage is counted", "by", done.Locked, "hint", "end that transaction")
+		c.log().Warn("a transaction has locked rows of weir.windows, so their usage waits; all other usage is counted",
+			"by", done.Locked, "hint", "end that transaction")
 	}
 	c.locker = done.Locked
 	if !done.More && !done.Large {
@@ -316,7 +321,8 @@ func (c *Counter) survey(ctx context.Context) {
 	defer c.mu.Unlock()
 	for _, drift := range p.Drift {
 		if !slices.Contains(c.drift, drift) {
-			c.log().Error("rows of usage differ from what was counted", "drift", drift, "hint", report.MendDrift,
+			c.log().Error("the rows of raw usage differ from what weir has counted, so bills may be wrong",
+				"drift", drift, "hint", report.MendDrift,
 				"problem", problem.Codes(unbilled.Drift, delivery.Unplaced))
 		}
 	}

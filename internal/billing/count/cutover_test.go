@@ -141,7 +141,7 @@ func TestShadowSetting(t *testing.T) {
 		}
 	}
 	configure(map[string]bool{"a": true, "b": false})
-	configure(map[string]bool{"a": false, "b": true}, "bills nothing", "all the same")
+	configure(map[string]bool{"a": false, "b": true}, "put shadow: true back", "weir usage cutover --back")
 	play(t, db, "t a 1 2026-03-09T00:00:00Z", "t b 2 2026-03-09T00:00:00Z", "= t b 03 2")
 
 	cutOver(t, db, "a", "2026-03-10T00:00:00Z", cutover.Cutover{Route: toStripe})

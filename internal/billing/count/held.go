@@ -29,9 +29,10 @@ var holds = map[string]*Hold{}
 var (
 	writeOffHeld = &problem.Answer{Verb: "write off", Command: "usage write-off"}
 	sameEvents   = &problem.Answer{Verb: "bill once", Command: "usage settle --why " + TwoWays + " --events same",
-		Title: "These are the same events", Effect: "weir drops the copies, takes back those that it has sent, and bills all other usage."}
+		Title:  "These are the same events",
+		Effect: "weir drops the duplicates, takes back those that it has already sent, and bills all other usage."}
 	differentEvents = &problem.Answer{Verb: "bill both", Command: "usage settle --why " + TwoWays + " --events different",
-		Title: "These are different events", Effect: "weir bills both ways, and never asks again for this meter."}
+		Title: "These are different events", Effect: "weir bills the events of both ways, and never asks again for this meter."}
 )
 
 // declareHold declares a reason for which usage is held. Its fix must say when to give each of the answers.
@@ -71,8 +72,9 @@ func (h Hold) Name() string { return strings.TrimPrefix(h.Code, "held.") }
 func (h Hold) InLane(lane string) Hold {
 	if lane != "" {
 		h.Kind = new(*h.Kind)
-		h.Title = "The tenant's row in weir.customers names the lane " + lane + ", and the meter has another"
-		h.Fix = "Add a row whose `exporter` is the meter's `lane`, or correct the one that is wrong."
+		h.Title = "The tenant's row in weir.customers names the lane " + lane + ", but the meter uses another lane"
+		h.Fix = "Add a row for the tenant to `weir.customers` whose `exporter` is the meter's `lane`. Or, if one of the " +
+			"two lanes is a mistake, correct that lane."
 	}
 	return h
 }
@@ -180,12 +182,13 @@ func heldCase(held []HeldUsage, known []problem.Case, noCustomers string) proble
 		since = ledger.Earlier(since, h.Since)
 		closes = ledger.Earlier(closes, h.Closes)
 	}
-	text := fmt.Sprintf("Usage is held on %s: %s (`%s`).", problem.MeterNames(meters), why.Title, first.Reason)
+	text := fmt.Sprintf("Usage is held on %s, so it isn't billed yet. %s (`%s`).",
+		problem.MeterNames(meters), why.Title, first.Reason)
 	if slices.ContainsFunc(held, func(h HeldUsage) bool { return h.Tenant != "" }) {
 		text += " That is " + unbilled.Add(parts).Whose() + "."
 	}
 	if slices.ContainsFunc(held, func(h HeldUsage) bool { return h.Partial }) {
-		text = "At least " + text
+		text += " More usage may be held than is shown here."
 	}
 	fix := strings.ReplaceAll(why.Fix, "--meter METER", "--meter "+sanitize.Argument(first.Meter))
 	asked := slices.IndexFunc(known, func(c problem.Case) bool { return c.Is(MeterQuestion) && c.Meter == first.Meter })
@@ -193,7 +196,7 @@ func heldCase(held []HeldUsage, known []problem.Case, noCustomers string) proble
 	case (why.Code == heldUnknownMeter.Code || why.Code == heldMeterQuestion.Code) && asked >= 0:
 		fix = known[asked].Fix + "."
 	case why.Code == HeldNoCustomer.Code && noCustomers != "":
-		fix = "weir can't read the customers, so the tenant may have one: " + noCustomers + "."
+		fix = "The tenant may well have a customer, but weir can't read your list of customers. To fix that: " + noCustomers + "."
 	case why.offersWriteOff:
 		fix += " To give the usage up, run " + writeOffCommand(first.Reason) + "."
 	}

@@ -162,10 +162,14 @@ func (in Inspector) checkUsage(ctx context.Context, cases *problem.Found) error 
 	for _, s := range p.Sources {
 		switch age := time.Since(s.CutAt); {
 		case s.Problem != "":
-			cases.Add(SourceFails, "until then, it isn't billed in full: see weir usage status",
+			cases.Add(SourceFails, "fix that cause, since some of the table's usage isn't billed until then; weir usage "+
+				"status shows how far the table is counted",
 				"%s: %s", s.Relation(), s.Problem)
 		case s.Uncounted && age > uncountedFor:
-			found := cases.Add(Lags, "start a relay that has usage.meters; if one runs, its log says why", "there is usage in %s that isn't counted, and the last cut was %s ago", s.Relation(), units.Age(age))
+			found := cases.Add(Lags, "start a relay that has usage.meters. If one is running, its log says why it "+
+				"doesn't count",
+				"usage in %s hasn't been counted, so it isn't billed yet. The last aggregation pass was %s ago",
+				s.Relation(), units.Age(age))
 			found.Since = &s.CutAt
 		}
 	}
@@ -201,7 +205,7 @@ func (in Inspector) addDrift(ctx context.Context, cases *problem.Found, p report
 		found.Subject = problem.Subject{Tenant: largest.Tenant, Meter: largest.Meter}
 		found.Amount = largest.Amount
 		found.Text += ". One difference is " + found.Whose()
-		found.Fix = "settle the rows in the console's queue, or " + found.Fix
+		found.Fix = "bill or dismiss the rows on the console's page Queue, or " + found.Fix
 	}
 }
 
@@ -248,10 +252,12 @@ func (in Inspector) addHeldLevels(ctx context.Context, cases *problem.Found, p r
 	held, err := ReadHeldLevels(ctx, in.DB)
 	for _, h := range held {
 		line := fmt.Sprintf("%s: {aggregate: %s, …}", h.Meter, h.Aggregate)
-		fix := fmt.Sprintf("To bill them, also for the time since, put `%s` back into usage.meters as it was, and restart the relays. "+
-			"To end them, run `weir usage end-levels %s`.", line, h.Meter)
+		fix := fmt.Sprintf("To bill the levels again, including the time since billing stopped, put `%s` back into "+
+			"usage.meters as it was, and restart the relays. To end the levels for good, run `weir usage end-levels %s`.",
+			line, h.Meter)
 		found := cases.Add(LevelsHeld, fix,
-			"no relay has the meter %s in its settings, so its levels aren't billed, such as that of tenant %q", h.Meter, h.Tenant)
+			"no relay has the meter %s in its settings any more, so weir has stopped billing the meter's levels (such "+
+				"as seats or storage), for example for tenant %q", h.Meter, h.Tenant)
 		found.Subject = problem.Subject{Meter: h.Meter, Tenant: h.Tenant}
 		found.Since = &h.Since
 		if !h.Overdue {
@@ -265,11 +271,12 @@ func (in Inspector) addHeldLevels(ctx context.Context, cases *problem.Found, p r
 func (in Inspector) addMovedKeys(ctx context.Context, cases *problem.Found) error {
 	all, err := ReadMovedKeys(ctx, in.DB)
 	for _, m := range all {
-		const fix = `Give the meter "same_key: moves" if a key's new level ends its earlier one, or "same_key: adds" if ` +
+		const fix = `Give the meter "same_key: moves" if a key's new level replaces its earlier one, or "same_key: adds" if ` +
 			`both are owed, as for a replica. Then restart the relays`
 		p := cases.Add(SameKey, fix,
-			"on meter %s, %s got a level under other dimensions while the earlier one went on, such as %q of tenant %q in %s. "+
-				"The earlier level isn't billed from then on, until you answer",
+			"on meter %s, %s got a new level under other dimensions, while the level under the earlier dimensions "+
+				"wasn't set to 0. One example is the key %q of tenant %q in %s. weir can't tell whether the thing has "+
+				"moved or now exists twice, so it bills only the new level until you decide",
 			m.Meter, units.Plural(int(m.Keys), "key"), m.Key, m.Tenant, m.Dimensions)
 		p.Subject = problem.Subject{Meter: m.Meter, Tenant: m.Tenant}
 		p.Since = &m.Since

@@ -25,21 +25,26 @@ func (in Inspector) checkThresholds(ctx context.Context, cases *problem.Found) e
 		switch _, configured := in.Meters[t.Meter]; {
 		case !configured && !t.Known:
 			cases.Add(thresholdMeter, "correct the meter in weir.thresholds, or add it to usage.meters",
-				"there is no meter %q, so its thresholds are never reached", t.Meter)
+				"weir.thresholds has rows for the meter %q, which isn't configured, so those thresholds never send a "+
+					"message", t.Meter)
 		case provider.Of(t.Type).Bills():
 			cases.Add(thresholdBills, "set exporter in weir.thresholds to a lane of a webhook or a broker",
-				"thresholds of %q name the lane %s, which takes only usage, so they enqueue nothing", t.Meter, t.Lane)
+				"the thresholds of meter %q name the lane %s, which takes only usage, so they never send a message",
+				t.Meter, t.Lane)
 		case t.Type == "":
 			cases.Add(thresholdLane, "add the lane to the configuration, or correct exporter in weir.thresholds",
-				"thresholds of %q name the lane %s, which no relay has, so their items wait", t.Meter, t.Lane)
+				"the thresholds of meter %q name the lane %s, which no relay has, so their messages aren't sent",
+				t.Meter, t.Lane)
 		}
 	}
 	unjudged, err := report.ReadUnjudged(ctx, in.DB)
 	for _, u := range unjudged {
 		var found *problem.Case
 		if u.Problem != "" {
-			found = cases.Add(thresholdRefused, "drop or change the constraint or trigger that the error names, or give the grant; weir tries again every minute",
-				"the database refuses the items for thresholds of %q, as for the tenant %q, %d in all: %s",
+			found = cases.Add(thresholdRefused, "drop or change the constraint or trigger that the error names, or "+
+				"grant the missing privilege; weir tries again every minute",
+				"messages about thresholds of meter %q aren't sent, because the database refuses their outbox rows. "+
+					"That affects the tenant %q (tenants in all: %d). The error is: %s",
 				u.Meter, u.Tenant, u.Tenants, u.Problem)
 		} else {
 			fix, err := overdueThresholdsFix(ctx, in.DB)
@@ -47,7 +52,8 @@ func (in Inspector) checkThresholds(ctx context.Context, cases *problem.Found) e
 				return err
 			}
 			found = cases.Add(thresholdsOverdue, fix,
-				"the usage of %q hasn't been compared with its thresholds for half an hour, as for the tenant %q, %d in all",
+				"the usage of meter %q hasn't been compared with its thresholds for half an hour, so their messages may "+
+					"be late. That affects the tenant %q (tenants in all: %d)",
 				u.Meter, u.Tenant, u.Tenants)
 		}
 		found.Subject = problem.Subject{Meter: u.Meter, Tenant: u.Tenant}
@@ -81,5 +87,6 @@ func overdueThresholdsFix(ctx context.Context, db machine.DB) (string, error) {
 			return fmt.Sprintf("%s holds locks in weir.gauges: let it finish, or discard its changes with %s", t.Who, t.End), nil
 		}
 	}
-	return "keep a relay of this release running until it has caught up; weir usage status shows whether one counts usage", nil
+	return "keep a relay of this release running until it has caught up; weir usage status shows whether a relay is " +
+		"counting usage", nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/shopspring/decimal"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // WrongMaximum names a row that has made a maximum too high.
@@ -48,9 +49,9 @@ func LowerMaximum(ctx context.Context, tx pgx.Tx, m WrongMaximum) ([]Lowered, er
 	lowered, err := fetch.Structs[Lowered](ctx, tx, "correct the maximum",
 		lowerSQL, m.TenantKey, m.Meter, m.Dimensions, m.At, m.To.String(), m.Enqueued.String())
 	if err == nil && len(lowered) == 0 {
-		err = fmt.Errorf("%w than %s at %s for this tenant, meter and dimensions", ErrNoMaximum, m.To, m.At.UTC().Format(time.RFC3339))
+		err = fmt.Errorf("%w than %s at %s for this tenant, meter and dimensions", ErrNoMaximum, m.To, units.Time(m.At))
 		if !m.Enqueued.IsZero() {
-			err = fmt.Errorf("%w, or it has sent nothing that an item could have corrected", err)
+			err = fmt.Errorf("%w, or weir hasn't sent a maximum yet that your --enqueued item could have corrected", err)
 		}
 	}
 	return lowered, err

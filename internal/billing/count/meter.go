@@ -14,75 +14,92 @@ import (
 
 // Meter says how usage is counted and billed.
 type Meter struct {
-	// What is billed of the usage. sum: the values of a window. count: its rows, whatever their value; one with a
-	// negative value takes one back. last: its latest value, for meters that bill a level. max and unique: the highest
-	// value and the number of distinct keys of a billing period, sent as differences to a meter that sums. time_weighted:
-	// level × time, where each row is the new level of its key.
+	// How the meter turns its rows into a billed quantity. sum: the total of their values. count: the number of rows,
+	// whatever their values; a row with a negative value subtracts one. last: the latest value, such as a number of
+	// seats. max: the highest value of a billing period. unique: the number of distinct keys in a billing period.
+	// time_weighted: level × time, as for GB-hours; each row sets the new level (present size) of the thing that its key
+	// names. For max and unique, weir sends each change of the result, so the provider's meter must be a sum.
 	Aggregate string `yaml:"aggregate" oneof:"sum count last max unique time_weighted"`
-	// Unit of time of a time_weighted meter, in whole seconds: a level of 1 for this long bills 1.
+	// The unit of time that a time_weighted meter bills in, in whole seconds. A level of 1 that lasts this long bills 1,
+	// so 1h gives GB-hours or seat-hours.
 	Unit time.Duration `yaml:"unit"`
-	// How long a level of a time_weighted meter counts, if a job records each key's level again and again. A key without
-	// a newer reading then has the level 0. Choose more than the job's longest pause. 0: a level holds until the next.
-	// Write the 0 to say that this is meant although a job feeds the meter.
+	// How long a reading of a time_weighted meter is billed if no newer one follows. Set it if a job regularly records
+	// each key's level, such as each volume's size. A key without a newer reading then drops to the level 0. Choose more
+	// than the job's longest pause. 0: a level is billed until the next one. If a job feeds the meter and you want that,
+	// write the 0 explicitly, or weir warns.
 	ExpireAfter time.Duration `yaml:"expire_after"`
-	// What a level of a time_weighted meter means if its key already has one under other dimensions. moves: it ends that
-	// one, as when a volume changes its region. adds: both are billed, as for a replica. Empty: the earlier level waits,
-	// and weir asks. With expire_after, empty stands for adds.
+	// What a time_weighted meter bills if a key that already has a level gets one under other dimensions. moves: only
+	// the new level, as when a volume moves to another region. adds: both levels, as for a replica. Empty: weir bills
+	// the new level, holds back the earlier one, and asks you to choose. If expire_after is set, empty means adds.
 	SameKey string `yaml:"same_key" oneof:"moves adds"`
-	// Length of a window, from 1m to 1h. It must divide an hour. Each window and series becomes one item or more.
+	// Length of the windows in which weir adds up each tenant's usage, from 1m to 1h. It must divide an hour. Each
+	// window is sent as one or more items (events at the provider) for each combination of dimensions.
 	Window time.Duration `yaml:"window"`
-	// How often a window emits what it has gained while it is still open: 1s or more for sum and count, and 1m or more
-	// otherwise. Below 1m, usage is sent as soon as it is counted, and gathers while its window's latest item isn't
-	// accepted. A window that ends earlier emits at its end. 0 stands for 5m for last, max and unique, and for 24h otherwise.
+	// How often weir sends the new usage of a window that hasn't ended yet. It must be 1s or more for sum and count, and
+	// 1m or more for the other aggregates. If it is under 1m, usage is sent as soon as it is counted, but new usage
+	// waits until the provider has accepted the window's previous item. A window that ends before this time has passed
+	// is sent at its end. 0 means 5m for last, max and unique, and 24h for the other aggregates.
 	Every time.Duration `yaml:"every"`
-	// How long a window waits for late usage after its end. What comes later is another item. At the end of a billing
-	// period or of a price, no window waits.
+	// How long weir waits for late rows after a window has ended, before it sends the window's usage. Rows that come
+	// even later are sent as a further item. weir doesn't wait at the end of a billing period, or when a price ends.
 	Grace time.Duration `yaml:"grace"`
-	// Dimensions that prices depend on. Each combination of their values is a series with windows of its own; weir
-	// ignores other dimensions.
+	// Names of the dimensions that your prices depend on, such as [model, region]. weir adds up and sends each
+	// combination of their values (a series) separately. It ignores an event's other dimensions.
 	Dimensions []string `yaml:"dimensions"`
-	// Confirms that a new aggregate or new dimensions end the levels of a time_weighted, last or repeating max meter. It
-	// names the old ones, as in time_weighted/region, so it allows no later change. Without it, the meter keeps its stored rule.
+	// Confirms a change of aggregate or dimensions that ends the meter's current levels, such as seats or storage. It is
+	// for time_weighted and last meters, and for max meters with repeat: true. Write the old aggregate and dimensions,
+	// as in time_weighted/region, so that the line confirms only this one change. Without it, the meter keeps its old
+	// aggregate and dimensions.
 	EndLevelsOf string `yaml:"end_levels_of"`
-	// Maximum number of series that a tenant may have in a window. If it has more, weir holds their windows. 0 stands for
-	// 100 on a Stripe lane, since Stripe takes no more for a customer and meter, and for 1,000 on other lanes.
+	// Maximum number of combinations of dimensions that one tenant may have in one window. If a tenant has more, weir
+	// holds its usage in that window unbilled. 0 means 100 on a Stripe lane, since Stripe takes no more for a customer
+	// and meter, and 1,000 on other lanes.
 	MaxSeries int `yaml:"max_series"`
-	// The largest quantity that one event can have, in either direction. A larger event waits for a person, who bills it
-	// or gives it up, while the customer's other usage goes on. It applies to outbox rows, raw usage and followed tables,
-	// but not to weir's own sums. Empty: there is no limit.
+	// The largest quantity that one event can have, positive or negative. A larger event isn't billed until you bill it
+	// or give it up. The customer's other usage is billed as usual. The limit applies to outbox rows, raw usage and
+	// followed tables, but not to the sums that weir makes of them. Empty: there is no limit.
 	MaxValue string `yaml:"max_value"`
-	// Field of an HTTP event's data that holds the value, or for unique the key, as in total_tokens or $.usage.input.
-	// The dimensions are then fields of data too, and other fields are ignored. Empty: data has weir's own form.
+	// For events sent over HTTP, the field of their data that holds the value, as in total_tokens or $.usage.input. For
+	// a unique meter, it is the field that holds the key. The meter's dimensions are then read from fields of data too,
+	// and all other fields are ignored. Empty: data has weir's own fields, which are value, dimensions and key.
 	ValueField string `yaml:"value_field"`
-	// Type of the HTTP events that feed the meter, besides its name. Several meters may have the same one.
+	// For events sent over HTTP, a CloudEvents type that feeds this meter, in addition to the type that equals the
+	// meter's name. Several meters may name the same type, so that one event feeds them all.
 	FromType string `yaml:"from_type"`
-	// Conditions on the data of an HTTP event, as in [status=ok, model!=free]. The meter ignores other events. Of
-	// several conditions with = on one field, one must hold. A missing field is empty.
+	// For events sent over HTTP, conditions that their data must meet, as in [status=ok, model!=free]. The meter ignores
+	// all other events. If several conditions with = name the same field, one of them is enough. A missing field counts
+	// as empty.
 	Filter []string `yaml:"filter"`
-	// Whether weir only counts a new meter's usage and compares it with the provider's sums, while another job reports it.
-	// It applies when weir first sees the meter. From then on, only weir usage cutover changes who bills. Write the
-	// false to say that no other job has reported the rows that a since bills, where the provider's sums can't show that.
+	// Whether a new meter starts in shadow mode, for use while another job still reports its usage. weir then counts the
+	// usage and compares it with the provider's sums, but sends nothing. The setting applies only when weir first sees
+	// the meter. After that, only weir usage cutover changes who bills. An explicit false has a second use: if a
+	// followed table's setting since bills existing rows, and the provider's sums can't show whether another job has
+	// reported them, it confirms that none has.
 	Shadow bool `yaml:"shadow"`
-	// Lane that sends the items.
+	// The lane (destination) that the meter's usage is sent to.
 	Lane string `yaml:"lane"`
-	// The provider's meter. Empty: it has the same name.
+	// Name of the meter at the billing provider, which Stripe calls the event name. Empty: the same name as this meter.
 	Event string `yaml:"event"`
-	// Feature of the lane's mapping that the items name instead of a meter.
+	// Name of a feature in the lane's mapping. The items then name this feature instead of a meter, and the mapping says
+	// which of the provider's meters gets them. Use it instead of event.
 	Feature string `yaml:"feature"`
-	// Which customer the items name. tenant: the tenant_key is the provider's customer, unless weir.customers names
-	// another. table: weir.customers must name one, and weir holds the windows of tenants that it lacks. With
-	// usage.customers_query or usage.customers_from, it is always table.
+	// How weir finds the provider's customer for a tenant. tenant: the tenant_key is the customer's id, unless
+	// weir.customers names another customer. table: weir.customers must name the customer, and the usage of a tenant
+	// without a row there is held unbilled. If usage.customers_query or usage.customers_from is set, this is always
+	// table.
 	Customers string `yaml:"customers" oneof:"tenant table"`
-	// What the rows of a meter with the aggregate last or max are. true: levels, such as seats. Each billing period begins
-	// with the latest one, until that is 0 or the subscription ends. false: samples. A period without a row bills
-	// nothing. A new meter must say which. Without this line, one that exists keeps its rule.
+	// For a last or max meter, whether the latest value still holds in later billing periods. true: the rows are levels,
+	// such as seats. Each billing period begins with the latest level, until that is 0 or the subscription ends. false:
+	// the rows are samples, such as open connections, and a period without a row bills nothing. A new last or max meter
+	// must set this. An existing meter without this line keeps its previous choice.
 	Repeat bool `yaml:"repeat"`
-	// Whether relays bill usage that has missed its invoice in the current period, if it costs no more there.
-	// Without write_off_up_to, that is only usage of a sum, count or time_weighted that came after the invoice was
-	// finalized.
+	// Whether relays bill usage that has missed its invoice on the next invoice. They do so only if the usage costs no
+	// more there. Unless write_off_up_to is set too, they carry only the usage of a sum, count or time_weighted meter
+	// that arrived after the invoice was finalized.
 	CarryForward bool `yaml:"carry_forward"`
-	// The largest quantity that relays write off for one billing period, if usage couldn't reach the line and isn't
-	// carried forward. Empty: a person decides, with weir invoices late.
+	// The largest quantity that relays give up by themselves for one customer and billing period, if usage has missed
+	// its invoice and isn't carried forward. It is in units of usage, not in money. Empty: you decide about each case,
+	// which weir invoices late lists.
 	WriteOffUpTo string `yaml:"write_off_up_to"`
 
 	// KeepsRepeat reports that the settings leave Repeat out, so that the stored rule holds.
@@ -138,7 +155,8 @@ var (
 func ValidateMeters(meters map[string]Meter) error {
 	var wrong setting.Problems
 	for name, m := range sorted.Map(meters) {
-		wrong.Check(plain.MatchString(name), "meters", "%s is no name of a meter: use 1 to 100 characters of ASCII, without spaces", name)
+		wrong.Check(plain.MatchString(name), "meters", "%s isn't a valid name for a meter: use 1 to 100 characters of "+
+			"ASCII, without spaces", name)
 		wrong.Add(setting.Path("meters."+name), m.validate())
 	}
 	return wrong.Err()
@@ -164,27 +182,29 @@ func (m Meter) validate() error {
 		"is only for the aggregate time_weighted, not for %s: remove it", m.Aggregate)
 	wrong.Check(m.MaxSeries >= 0, "max_series", "%d: need at least 1, or 0 for the lane's default", m.MaxSeries)
 	wrong.Check(!m.Repeat || m.MayRepeat(), "repeat",
-		"only a level can be repeated: remove it, or use the aggregate last or max")
-	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set besides event: keep one of them")
-	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field", "%s is no field: write it as in total_tokens or $.usage.input", m.ValueField)
+		"is only for the aggregates last and max: remove it, or use one of those")
+	wrong.Check(m.Event == "" || m.Feature == "", "feature", "is set together with event: keep only one of the two")
+	wrong.Check(m.ValueField == "" || field.MatchString(m.ValueField), "value_field",
+		"%s isn't the name of a field: write it as in total_tokens or $.usage.input", m.ValueField)
 	adds := m.Aggregate == "sum" || m.Aggregate == "count" || m.Aggregate == store.Weighted
 	wrong.Check(!m.CarryForward || adds || m.WriteOffUpTo != "", "carry_forward",
 		"is only for the aggregates sum, count and time_weighted, not for %s: remove it, or set write_off_up_to",
 		m.Aggregate)
 	wrong.Check(m.WriteOffUpTo == "" || quantity.MatchString(m.WriteOffUpTo), "write_off_up_to",
-		"%s is no quantity: write a number such as 0, 5000 or 2.5", m.WriteOffUpTo)
+		"%s isn't a quantity: write a number such as 0, 5000 or 2.5", m.WriteOffUpTo)
 	wrong.Check(m.MaxValue == "" || quantity.MatchString(m.MaxValue) && strings.Trim(m.MaxValue, "0.") != "", "max_value",
-		"%s is no quantity above 0: write a number such as 1000000 or 2.5, or remove the line for no limit", m.MaxValue)
+		"%s isn't a quantity above 0: write a number such as 1000000 or 2.5, or remove the line for no limit", m.MaxValue)
 	wrong.Check(m.MaxValue == "" || m.ReadsValues(), "max_value",
-		"isn't for the aggregate %s, which bills no event's value: remove it", m.Aggregate)
+		"isn't for the aggregate %s, which ignores the values of events: remove it", m.Aggregate)
 	for _, condition := range m.Filter {
 		name, value, found := strings.Cut(condition, "=")
 		named := field.MatchString(strings.TrimSuffix(name, "!")) && !strings.ContainsAny(name, "<> ")
 		wrong.Check(found && named && value == strings.Trim(value, `='" `), "filter",
-			"%s is no condition: write it as in status=ok or model!=free", condition)
+			"%s isn't a condition: write it as in status=ok or model!=free", condition)
 	}
 	for _, name := range m.Dimensions {
-		wrong.Check(key.MatchString(name), "dimensions", "%s is no name of a dimension: use 1 to 100 letters, digits and _ . -", name)
+		wrong.Check(key.MatchString(name), "dimensions", "%s isn't a valid name for a dimension: use 1 to 100 letters, "+
+			"digits and _ . -", name)
 	}
 	return wrong.Err()
 }

@@ -97,9 +97,9 @@ func eventsWith(meter string, mistake payload.Misnamed, events []keyedEvents) Mi
 
 // addMisnamedDimensions warns of such events. They aren't held, since an application may leave a dimension out on purpose.
 func (in Inspector) addMisnamedDimensions(ctx context.Context, cases *problem.Found) error {
-	const fix = "If the key is meant to be the dimension, correct the application. Where that changes a price, take the usage " +
-		"back and record it again, unless somebody has done so. Otherwise no action is needed. This warning ends at most 7 days " +
-		"after the last such event."
+	const fix = "If the key is a misspelling of the dimension, correct the application. If the dimension changes the " +
+		"price, also take the usage back and record it again, unless somebody has done so. If the key is something " +
+		"else, no action is needed. This warning ends at most 7 days after the last such event."
 	found, err := FindMisnamedDimensions(ctx, in.DB, in.Meters)
 	for _, e := range found {
 		c := cases.Add(misnamedDimension, fix,

@@ -234,7 +234,7 @@ func TestTenantsMove(t *testing.T) {
 			"a INSERT INTO facts VALUES (80, '2026-03-10Z')", "= t sum 03 80", "copy a b", "b INSERT INTO facts VALUES (40, now())", "shard b", inMarchAndNow()},
 		"another customer": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "b INSERT INTO weir.customers VALUES ('t', 'stripe', 'B')", "refuse a b is A in a, but B in b"},
 		"a customer that was deleted meanwhile": {"a INSERT INTO weir.customers VALUES ('t', 'stripe', 'A')", "move a b", "b DELETE FROM weir.customers",
-			"refuse b a is A in a, but it has none in b", "a DELETE FROM weir.customers", "move b a"},
+			"refuse b a is A in a, but the tenant has no customer in b", "a DELETE FROM weir.customers", "move b a"},
 		"an unknown tenant": {"refuse a b nothing to move", "a t sum 1 2026-03-10T12:10:00Z", "move a b"},
 		"series whose windows overlap": {"a INSERT INTO weir.edges VALUES ('t', '2026-03-10T12:10Z')",
 			`a INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions) VALUES ('t', 'last', 4, '2026-03-10T12:20Z', '{"r":"eu"}')`, "count a",

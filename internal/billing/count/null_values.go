@@ -32,12 +32,13 @@ func (in Inspector) addNullValues(ctx context.Context, cases *problem.Found) err
 		Rows  int64
 		Since time.Time
 	}
-	const fix = "If they stand for no usage, no action is needed. If each is meant to count 1, have the producer send 1, " +
-		"and record what the bills lack as new events, unless somebody has done so. This note ends 7 days after the last such row."
+	const fix = "If NULL stands for no usage, no action is needed. If each such row is meant to count 1, change the " +
+		"application to record 1. Then record the missing usage as new events, unless somebody has done so. This note " +
+		"ends 7 days after the last such row."
 	all, err := fetch.Structs[tally](ctx, in.DB, "count the rows whose value is NULL", nullValuesSQL)
 	for _, t := range all {
 		c := cases.Add(nullValues, fix, "Since %s, %s of meter %s had the value NULL, which counts as 0.",
-			t.Since.UTC().Format(time.RFC3339), units.Plural(t.Rows, "row"), t.Meter)
+			units.Time(t.Since), units.Plural(t.Rows, "row"), t.Meter)
 		c.Meter = t.Meter
 		c.Since = &t.Since
 	}

@@ -33,7 +33,8 @@ func (c *Counter) Once(ctx context.Context) error {
 	runner := job.Runner{Logger: c.log()}
 	runner.Once(ctx, c.retention(time.Millisecond))
 	if len(c.drift) > 0 {
-		err = errors.Join(err, fmt.Errorf("rows of usage differ from what was counted (%s): %s", strings.Join(c.drift, "; "), report.MendDrift))
+		err = errors.Join(err, fmt.Errorf("the rows of raw usage differ from what was counted (%s): %s",
+			strings.Join(c.drift, "; "), report.MendDrift))
 	}
 	return err
 }

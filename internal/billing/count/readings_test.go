@@ -58,7 +58,7 @@ func TestStoppedReadingsAreNamed(t *testing.T) {
 	warnings, err := report.ReadWarnings(t.Context(), s.db)
 	s.must(err)
 	if w := warnings[0]; w.TenantKey != "t" || !strings.HasSuffix(w.Problem,
-		`: "read-once" of tenant "t" at 7 since 2026-03-10T01:00:00Z, "deleted" of tenant "t" at 100 since 2026-03-10T08:00:00Z`) {
+		`: "read-once" of tenant "t" at the level 7 since 2026-03-10T01:00:00Z, "deleted" of tenant "t" at the level 100 since 2026-03-10T08:00:00Z`) {
 		t.Errorf("got %+v", w)
 	}
 	s.play("level 10:00 0 deleted", "20:31", "warns stopped_readings", "level 02:00 0 read-once", "20:32", "warns no_expiry",

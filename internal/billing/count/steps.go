@@ -146,7 +146,8 @@ func (c *Counter) probe(ctx context.Context) cadence.Step {
 		c.log().Info("usage is aggregated at its usual interval again")
 	default:
 		c.log().Info("usage is aggregated less often while an old snapshot is open", "held_by", holder,
-			"hint", "thresholds, and meters whose every is under a minute, are up to a minute late until that transaction ends")
+			"hint", "until that transaction ends, messages of thresholds are up to a minute late, and so is the usage "+
+				"of meters whose setting every is under a minute")
 	}
 	return step
 }
@@ -165,7 +166,7 @@ func (c *Counter) countArrivals(ctx context.Context) cadence.Step {
 
 func (c *Counter) probeFailed(ctx context.Context, err error) cadence.Step {
 	if ctx.Err() == nil {
-		c.log().Debug("the aggregation pass isn't put off", "error", err)
+		c.log().Debug("the check for old snapshots failed, so the aggregation pass runs as usual", "error", err)
 	}
 	return c.plan().ProbeFailed()
 }

@@ -47,7 +47,8 @@ func (c *Counter) extend(ctx context.Context) {
 		return
 	}
 	if err != nil && !c.short && ctx.Err() == nil {
-		c.log().Warn("no partitions of weir.usage were made; rows that have none go into the default one, and are counted all the same",
+		c.log().Warn("weir couldn't create new partitions of weir.usage; rows without a partition go into the default "+
+			"one, and are still counted",
 			"retry_in", extendEvery, "error", err)
 	}
 	c.extended, c.short = time.Now(), err != nil
@@ -70,7 +71,7 @@ func (c *Counter) retention(pause time.Duration) job.Job {
 		Name:    "retention/usage",
 		Problem: job.Overdue,
 		Run:     run,
-		Failure: "old usage stays; trying again",
+		Failure: "weir couldn't remove old raw usage; trying again",
 		First:   job.Never,
 		Every:   job.Never,
 		Wake:    c.cuts,

@@ -101,7 +101,7 @@ func (s Shadow) String() string {
 	if s.Some {
 		whose = "some tenants"
 	}
-	return fmt.Sprintf("meter %s is in shadow mode: weir counts it, but doesn't bill it for %s", s.Meter, whose)
+	return fmt.Sprintf("meter %s is in shadow mode: weir counts its usage, but doesn't bill that usage for %s", s.Meter, whose)
 }
 
 // Shadow reports whether another reporter bills the meter at a time, for any tenant.
@@ -179,7 +179,7 @@ type Effect struct {
 }
 
 // ErrRescheduled is returned by Set if somebody else has changed the cutovers.
-var ErrRescheduled = errors.New("somebody has changed the meter's cutovers meanwhile: run the preview again")
+var ErrRescheduled = errors.New("somebody has changed the meter's cutovers since the preview: run the preview again")
 
 const setCutoversSQL = `
 SELECT changed, past, windows, trim_scale(amount)::text, sent_until

@@ -139,7 +139,7 @@ func carry(ctx context.Context, from, to pgx.Tx, tenant, label string, left, arr
 			err = pipe(ctx, from, to, payersInSQL, payersOutSQL, tenant)
 		}
 		if err != nil {
-			return nil, fetch.Wrap("edges and customer", err)
+			return nil, fetch.Wrap("billing periods and customer", err)
 		}
 	}
 	if err := divide.Refold(ctx, to, tenant); err != nil {

@@ -48,7 +48,7 @@ func checkClone(ctx context.Context, clone Listed, twins []Listed) error {
 }
 
 func errOriginal(clone string) error {
-	return fmt.Errorf("this is the original, and %s is its clone: use --database %[1]s", clone)
+	return fmt.Errorf("this database is the original, and %s is its clone: run the command with --database %[1]s", clone)
 }
 
 // write is the rows of usage, or the producers' items, of one transaction.
@@ -124,15 +124,17 @@ func checkTime(ctx context.Context, clone Listed, copied time.Time, kin []Listed
 	fits := after + ", and " + until
 	switch {
 	case p.own.IsZero():
-		fits = after + ", and before the clone's first own write"
+		fits = after + ", and before the first write to the clone"
 	case p.inherited.IsZero():
 		fits = until
 	}
 	switch {
 	case !copied.After(p.inherited):
-		return fmt.Errorf("the time of the copy is too early: %s has later rows or items of the clone too, so both would bill them; give a time %s", original, fits)
+		return fmt.Errorf("--copied-at is too early: the clone has rows or items from after that time that %s has too, "+
+			"so both databases would bill them. Give a time %s", original, fits)
 	case !p.own.IsZero() && copied.After(p.own):
-		return fmt.Errorf("the time of the copy is too late: %s lacks earlier rows or items of the clone, so neither would bill them; give a time %s", original, fits)
+		return fmt.Errorf("--copied-at is too late: the clone has rows or items from before that time that %s lacks, so "+
+			"neither database would bill them. Give a time %s", original, fits)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fanout"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count/divide"
 	"github.com/weir-relay/weir/internal/billing/count/store"
 )
@@ -121,7 +122,8 @@ func (m Move) Plan(ctx context.Context) (h *Handover, err error) {
 	}
 	for lane, customer := range to.customers { // it may have been deleted while the tenant was away
 		if _, ok := from.customers[lane]; !ok && to.State == moved && from.State != moved && from.Moves > 0 {
-			return nil, fmt.Errorf("the tenant's customer in lane %s is %s in %s, but it has none in %s: delete that row of weir.customers, or insert it in both",
+			return nil, fmt.Errorf("the tenant's customer in lane %s is %s in %s, but the tenant has no customer in %s: "+
+				"delete that row of weir.customers, or insert it in both databases",
 				lane, customer, h.To.Label, m.From.Label)
 		}
 	}
@@ -153,9 +155,10 @@ func (h *Handover) follow(ctx context.Context) (err error) {
 		i := slices.IndexFunc(h.All, func(d Listed) bool { return d.Label == next })
 		switch {
 		case i < 0:
-			return fmt.Errorf("the tenant has moved from %s to %s, which isn't listed: give its current database as --to", left, next)
+			return fmt.Errorf("the tenant has moved from %s to %s, which isn't under databases in the settings: give "+
+				"the tenant's current database as --to", left, next)
 		case slices.Contains(tried, next):
-			return errors.New("an earlier move of the tenant hasn't finished: repeat that one first")
+			return errors.New("an earlier move of the tenant hasn't finished: run the command for that move again first")
 		}
 		h.To = h.All[i]
 	}
@@ -171,8 +174,10 @@ func (h *Handover) askThirds(ctx context.Context) error {
 	var unread error
 	for _, d := range thirds {
 		if d.edge != nil {
-			return fmt.Errorf("database %s has an edge of the tenant at %s that %s and %s lack, so usage could be billed in the wrong period: "+
-				"move the tenant from %[1]s to %[4]s first, or insert that edge in %[4]s too", d.Label, d.edge.UTC().Format(time.RFC3339), h.From.Label, h.To.Label)
+			return fmt.Errorf("database %s knows a boundary of the tenant's billing periods at %s that %s and %s lack, "+
+				"so usage could be billed in the wrong period. Move the tenant from %[1]s to %[4]s first, or insert "+
+				"that boundary into weir.edges of %[4]s too",
+				d.Label, units.Time(*d.edge), h.From.Label, h.To.Label)
 		}
 		if unread = errors.Join(unread, d.err); d.Moves > 0 && h.movedBefore() {
 			h.earlier = append(h.earlier, d.Listed)
@@ -180,11 +185,13 @@ func (h *Handover) askThirds(ctx context.Context) error {
 	}
 	switch {
 	case h.movedBefore():
-		return fetch.Wrap("the tenant has moved before, so any database may have its event ids; repeat the command when all can be read", unread)
+		return fetch.Wrap("weir must read all databases, since the tenant has moved before and any of them may have its "+
+			"event ids. Repeat the command when this error is fixed", unread)
 	case h.Again || h.from.State == here || h.to.State == here:
 		return nil
 	}
-	return fetch.Wrap("the tenant may be in further databases, which may have its edges; repeat the command when all can be read", unread)
+	return fetch.Wrap("weir must read all databases, since any of them may know the tenant's billing periods. Repeat "+
+		"the command when this error is fixed", unread)
 }
 
 // movedBefore reports whether a move may have brought the tenant to From.
@@ -208,7 +215,8 @@ func (m Move) checkKnown(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("the tenant %q has no usage, edge or customer here, so there is nothing to move: check its tenant_key, and --database", m.Tenant)
+	return fmt.Errorf("the tenant %q has no usage, billing period or customer in this database, so there is nothing to "+
+		"move: check the tenant's name and --database", m.Tenant)
 }
 
 // staySQL gives the tenant a state, and has its windows judged again. A move that another has overtaken changes nothing.
@@ -228,7 +236,7 @@ VALUES ($1, $2, $3, clock_timestamp(), $4)
 func (h *Handover) stay(ctx context.Context, tx pgx.Tx, was side, state, other string) error {
 	tag, err := tx.Exec(ctx, staySQL, h.Tenant, state, max(h.from.Moves, h.to.Moves)+1, other, was.Moves)
 	if err == nil && tag.RowsAffected() == 0 {
-		err = errors.New("somebody else moves this tenant: wait for that, and repeat the command")
+		err = errors.New("somebody else is moving this tenant: wait until that move has ended, and repeat the command")
 	}
 	return err
 }
@@ -241,7 +249,7 @@ func (h *Handover) Leave(ctx context.Context, tx pgx.Tx) error {
 		return pipe(ctx, to, tx, edgesBackSQL, edgesOutSQL, h.Tenant, h.to.leftAt())
 	})
 	if err != nil {
-		return fmt.Errorf("copy the tenant's edges from %s: %w", h.To.Label, err)
+		return fmt.Errorf("copy the tenant's billing periods from %s: %w", h.To.Label, err)
 	}
 	if err := store.Interrupt(ctx, tx, h.From.Label); err != nil {
 		return err

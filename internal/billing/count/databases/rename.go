@@ -71,20 +71,22 @@ func (r *Rename) Plan(ctx context.Context) (p Renamed, err error) {
 		case err != nil:
 			failed = append(failed, fmt.Errorf("database %s: %w", d.Label, err))
 		case its.Server == mine.Server:
-			return p, fmt.Errorf("%s and %s are one database: list it once", r.Database.Label, d.Label)
+			return p, fmt.Errorf("%s and %s are the same database: list it only once under databases", r.Database.Label, d.Label)
 		case mine.Name != nil && its.Name != nil && *its.Name == newName(*mine.Name, d.Label):
 			renamed = append(renamed, d)
 		case !its.Same(mine):
 		case !r.CopiedAt.IsZero() && mine.CheckedAs == r.Database.Label && its.CheckedAs == mine.CheckedAs:
 			return p, errOriginal(d.Label)
 		case r.CopiedAt.IsZero() && (*mine.Name != "" || mine.CheckedAs != "" && its.CheckedAs == mine.CheckedAs):
-			return p, fmt.Errorf("this database or %s is a clone of the other: run the command for the clone, with --copied-at", d.Label)
+			return p, fmt.Errorf("this database and %s aren't separate, since one is a clone of the other: run the "+
+				"command for the clone, with --copied-at", d.Label)
 		default:
 			twins = append(twins, d)
 		}
 	}
 	if len(twins) == 0 {
-		return p, errors.Join(append(failed, errors.New("no other database that can be read has this one's name: there is nothing to do"))...)
+		return p, errors.Join(append(failed, errors.New("none of the databases that weir can read has the same name as "+
+			"this one, so there is nothing to rename"))...)
 	}
 	r.Twin, r.Name = twins[0].Label, newName(*mine.Name, r.Database.Label)
 	p = Renamed{Twin: r.Twin, Name: r.Name, Lost: []Lost{}}
@@ -194,16 +196,18 @@ func (r *Rename) own(source string) string {
 func (r *Rename) inherited(ctx context.Context, p *Renamed) error {
 	var owner, trimmed, future bool
 	if err := r.Database.DB.QueryRow(ctx, ownerSQL).Scan(&owner); err != nil || !owner {
-		return cmp.Or(err, errors.New("only the role that owns weir's schema may remove what a clone has inherited: connect as that role"))
+		return cmp.Or(err, errors.New("only the role that owns weir's schema may remove the usage that a clone has "+
+			"copied from its original: connect as that role"))
 	}
 	if err := r.Database.DB.QueryRow(ctx, inheritedSQL, r.CopiedAt).Scan(&p.Windows, &p.Items, &p.Sent, &trimmed, &future); err != nil {
 		return fmt.Errorf("read what the clone has inherited: %w", err)
 	}
 	switch {
 	case future:
-		return errors.New("the time of the copy is in the future: correct it")
+		return errors.New("--copied-at is in the future: give the time at which the database was cloned")
 	case trimmed:
-		return errors.New("rows from after that time have been removed, so they can't be counted again: bill by hand only what the provider lacks of that usage, and give a later time")
+		return errors.New("weir has already removed rows of usage from after --copied-at, so it can't count them again. " +
+			"Give a later time, and bill by hand only what the provider lacks of the removed usage")
 	}
 	sources, err := store.ReadSources(ctx, r.Database.DB)
 	for _, source := range sources {

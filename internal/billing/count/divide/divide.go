@@ -49,14 +49,14 @@ var (
 func Recount(ctx context.Context, db store.DB) error {
 	var changed bool
 	err := store.Reading(ctx, db, func(tx pgx.Tx) (err error) {
-		changed, err = fetch.Value[bool](ctx, tx, "look for late edges",
+		changed, err = fetch.Value[bool](ctx, tx, "look for new boundaries of billing periods",
 			`SELECT EXISTS (SELECT FROM weir.flushes WHERE done_at IS NULL AND isfinite(edge) AND edge < now())`)
 		return err
 	})
 	if changed {
 		err = store.Interrupting(ctx, db, "", func(tx pgx.Tx) error {
 			_, err := tx.Exec(ctx, store.Aside{}.In(TearSQL))
-			return fetch.Wrap("find torn windows", err)
+			return fetch.Wrap("find windows that span two billing periods", err)
 		})
 	}
 	if err == nil {
@@ -76,7 +76,7 @@ UPDATE weir.windows w
 func Refold(ctx context.Context, tx pgx.Tx, tenant string) error {
 	for _, sql := range []string{tearTenantSQL, tearAllSQL} {
 		if _, err := tx.Exec(ctx, sql, tenant); err != nil {
-			return fmt.Errorf("find the tenant's torn windows: %w", err)
+			return fmt.Errorf("find the tenant's windows that span two billing periods: %w", err)
 		}
 	}
 	_, err := Divider{DB: savepoints{tx}, tenant: tenant}.Run(ctx)
@@ -120,7 +120,7 @@ func (d Divider) Run(ctx context.Context) (progress bool, err error) {
 func (d Divider) round(ctx context.Context) (tenants []string, failed error) {
 	var sources map[string]bool
 	failed = store.Reading(ctx, d.DB, func(tx pgx.Tx) (err error) {
-		sources, err = fetch.Value[map[string]bool](ctx, tx, "look for torn windows", tornSourcesSQL)
+		sources, err = fetch.Value[map[string]bool](ctx, tx, "look for windows that span two billing periods", tornSourcesSQL)
 		return err
 	})
 	for source, attached := range sources {
@@ -131,7 +131,7 @@ func (d Divider) round(ctx context.Context) (tenants []string, failed error) {
 			if err == nil {
 				tenants = append(tenants, w.Tenant)
 			} else if !errors.Is(err, pgx.ErrNoRows) && !locks.IsLocked(err) {
-				failed = cmp.Or(failed, fmt.Errorf("divide a window of %s for %q: %w", w.Meter, w.Tenant, err))
+				failed = cmp.Or(failed, fmt.Errorf("split a window of %s for %q: %w", w.Meter, w.Tenant, err))
 			}
 		}
 	}
@@ -164,7 +164,7 @@ func (d Divider) read(ctx context.Context, source string, attached bool) ([]torn
 		return nil, err
 	}
 	sql := statement("torn", store.Variables{"source": "$1::text", "tenant": "$2::text", "rows": store.WindowRowsSQL(table, condition)})
-	texts, err := fetch.Values[[]byte](ctx, tx, "torn windows", sql, source, d.tenant)
+	texts, err := fetch.Values[[]byte](ctx, tx, "read windows that span two billing periods", sql, source, d.tenant)
 	windows := make([]tornWindow, len(texts))
 	for i, text := range texts {
 		if err := json.Unmarshal(text, &windows[i]); err != nil {

@@ -68,7 +68,7 @@ func read(ctx context.Context, tx *store.Pipeline, source string, started time.T
 		return c, now, err
 	}
 	if rewritten {
-		return c, now, fmt.Errorf("%w: it is being rewritten", store.ErrBusy)
+		return c, now, fmt.Errorf("%w: the table is being rewritten", store.ErrBusy)
 	}
 	if err := store.Stopped(source, state); err != nil {
 		return c, now, err
@@ -127,7 +127,7 @@ func (c position) move(tx *store.Pipeline, to cursor.Snapshot, rows int64, failu
 	tx.Queue("move the cursor", moveSQL, c.source, c.cut, to.String(), rows, c.history, failure, rest).
 		Check(func(moved pgconn.CommandTag) error {
 			if moved.RowsAffected() != 1 {
-				return fmt.Errorf("%w: cut %d is over", store.ErrBusy, c.cut)
+				return fmt.Errorf("%w: aggregation pass %d has already ended", store.ErrBusy, c.cut)
 			}
 			return nil
 		})

@@ -38,7 +38,7 @@ func Flush(ctx context.Context, db store.Queryer, tenant string, patience time.D
 		if db.QueryRow(context.WithoutCancel(ctx), unflushedSQL, request).Scan(&why) == nil { // the role need not read windows
 			err = fmt.Errorf("%w: %s", err, why)
 		}
-		err = fmt.Errorf("%w; weir usage status says how far it is", err)
+		err = fmt.Errorf("%w; weir usage status shows how far the usage is counted", err)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("flush %s: %w", tenant, err)
@@ -68,12 +68,12 @@ SELECT coalesce(
        (SELECT 'no relay has counted the rows of ' || string_agg(source, ', ' ORDER BY source) || ': start one that has usage.meters, or read its log'
           FROM weir.cursors
          WHERE NOT pg_visible_in_snapshot(f.xact, snapshot)),
-       (SELECT 'the databases have not been compared: start a relay of the first one, and see that all can be reached'
+       (SELECT 'the databases have not been compared: start a relay for the first database, and make sure that it can reach all others'
           FROM weir.windows w
          WHERE w.tenant_key = f.tenant_key AND w.held IN ('tenant_unchecked', 'name_unchecked')
          LIMIT 1),
-       (SELECT 'no relay has emitted the windows of ' || string_agg(DISTINCT format('%s (%s mode)', meter, m.mode), ', ')
-               || ': start one in that mode, or end the transaction that has locked them'
+       (SELECT 'no relay has enqueued the usage of ' || string_agg(DISTINCT format('%s (%s mode)', meter, m.mode), ', ')
+               || ': start a relay with a key of that mode, or end the transaction that has locked rows of weir.windows'
           FROM weir.windows w
           JOIN weir.meters m USING (meter)
          WHERE w.tenant_key = f.tenant_key AND w.next_at IS NOT NULL AND (w.next_at <= now() OR w.held IS NULL)

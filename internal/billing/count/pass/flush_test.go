@@ -127,5 +127,5 @@ func TestFlushSaysWhy(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); c.Run(ctx) }()
 	defer func() { stop(); <-done }()
-	pgtest.Eventually(t, time.Minute, func() bool { return says("the windows of api (test mode)") })
+	pgtest.Eventually(t, time.Minute, func() bool { return says("the usage of api (test mode)") })
 }

@@ -69,7 +69,8 @@ func (p *pass) checkFold(answer fetch.Result) error {
 		return fmt.Errorf("count: %w", store.ErrSkipped)
 	}
 	if p.source == store.Own && rows != listed {
-		return fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add them to it", rows-listed, rows)
+		return fmt.Errorf("%d of %d rows are in partitions that weir.usage_partitions doesn't list: add those "+
+			"partitions to that table", rows-listed, rows)
 	}
 	p.done.Rows += rows
 	return nil

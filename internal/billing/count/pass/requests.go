@@ -34,7 +34,7 @@ func (p *pass) takeRequests(ctx context.Context, a store.Aside) error {
 	}
 	p.tx.Queue("move the levels of tenants that have left a customer", a.In(leaveSQL), pgx.QueryExecModeSimpleProtocol)
 	var locked []string
-	p.tx.Queue("find torn windows", a.In(divide.TearSQL)).Scan(&locked)
+	p.tx.Queue("find windows that span two billing periods", a.In(divide.TearSQL)).Scan(&locked)
 	if err := p.tx.Await(ctx); err != nil {
 		return err
 	}

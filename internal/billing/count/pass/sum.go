@@ -26,7 +26,7 @@ type sum struct {
 
 var (
 	ErrSumming = errors.New("another relay adds up large transactions")
-	errGroups  = errors.New("they have too many groups")
+	errGroups  = errors.New("the transactions have too many different tenants, meters and dimensions")
 )
 
 // groupsSQL takes the rows, and group.sql. The relay holds the result in memory, so there is none if it is
@@ -72,7 +72,7 @@ func (s *sum) read(ctx context.Context, tx *store.Pipeline) error {
 	}
 	// Unless they have ended here, this is another server, which shows none of their rows.
 	if slices.Max(s.ids) >= now.Xmax || len(without(s.ids, now.Running)) < len(s.ids) {
-		return errors.New("they haven't committed on this server")
+		return errors.New("the transactions haven't committed on this server")
 	}
 	var mine bool
 	if err := tx.QueryRow(ctx, sumLockSQL).Scan(&mine); err != nil {

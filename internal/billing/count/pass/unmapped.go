@@ -41,7 +41,8 @@ func (u unmapped) failure() string {
 	if len(u.ids) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the view fails for a row with weir_xact = '%d' (%s), and the rows of such transactions wait, %d in all: correct the rows or the view",
+	return fmt.Sprintf("the view fails for a row with weir_xact = '%d' (%s), so no row of that transaction is counted "+
+		"(such transactions in all, %d): correct the rows or the view",
 		u.ids[0], strings.ReplaceAll(u.cause, ": ", " "), len(u.ids))
 }
 

@@ -47,7 +47,8 @@ func readDrift(ctx context.Context, db store.Queryer, sources []SourceProgress) 
 			return nil, err
 		}
 		if ahead {
-			drift = append(drift, s.Relation()+": rows aren't counted, since they have brought transaction ids that this server hasn't given out")
+			drift = append(drift, s.Relation()+": some rows aren't counted or billed, since they have transaction ids "+
+				"that this server hasn't assigned, as rows copied from another server do")
 		}
 	}
 	return drift, nil

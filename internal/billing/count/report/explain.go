@@ -40,7 +40,8 @@ type Row struct {
 }
 
 // ErrNoWindow is returned by Explain for an item that weir hasn't counted itself.
-var ErrNoWindow = errors.New("no window is kept for this item: weir hasn't counted its usage, or did so long ago")
+var ErrNoWindow = errors.New("weir has no raw usage for this item: either the item wasn't made from raw usage, or " +
+	"retention has removed its window")
 
 const itemWindowSQL = `
 SELECT o.id, coalesce(o.payload ->> 'value', ''), w.source, w.tenant_key, w.meter, w.dimensions, w.aggregate, w.from_at,

@@ -140,7 +140,7 @@ func progress(ctx context.Context, db store.Queryer, source string) (s SourcePro
 			strings.ReplaceAll(store.DataError(err), ": ", " "))
 	}
 	if pgerr.IsRowSecurity(err) && source != store.Own {
-		s.Problem = "row security may hide rows from the view, so all rows wait: give the view's owner BYPASSRLS"
+		s.Problem = "row security may hide rows from the view, so none of its rows is counted: give the view's owner BYPASSRLS"
 	}
 	if s.Problem != "" { // the rows may not be there to read
 		err = read("(SELECT NULL::xid8 AS xact) r")

@@ -100,10 +100,11 @@ func (m meterReadings) judgeExpiry(meter string) []Warning {
 	return []Warning{{
 		Kind:  "no_readings",
 		Meter: meter,
-		Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: "+
-			"the last one expired at %s, and nothing is billed from then on", meter, timestamp(m.Latest)),
-		Fix: "restart the job, and record the missing readings with their true times; if it only runs less often than " +
-			"every " + units.Duration(m.ExpireAfter) + ", raise expire_after; if nothing is left to bill, record a level of 0",
+		Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: the "+
+			"last reading expired at %s, and nothing is billed from then on", meter, units.Time(m.Latest)),
+		Fix: "restart the job, and record the missing readings with their true times. If the job is fine, but runs less " +
+			"often than every " + units.Duration(m.ExpireAfter) +
+			", raise expire_after. If nothing is left to bill, record a level of 0",
 	}}
 }
 
@@ -121,9 +122,9 @@ func (m meterReadings) judgeIdleKeys(meter string, idle []keyReadings, round tim
 		Kind:  "no_readings",
 		Meter: meter,
 		Problem: fmt.Sprintf("all readings of %s have stopped, so the job that records them seems to have died: "+
-			"they came every %s until %s, and the last levels are still billed", meter, units.Age(round), timestamp(m.Latest)),
-		Fix: "restart the job, and record the missing readings with their true times; for things that are gone, " +
-			"record a level of 0: see Regular readings in docs/billing/levels.md",
+			"they came every %s until %s, and the last levels are still billed", meter, units.Age(round), units.Time(m.Latest)),
+		Fix: "restart the job, and record the missing readings with their true times. For things that no longer exist, " +
+			"record a level of 0. See Regular readings in docs/billing/levels.md",
 	}}
 }
 
@@ -132,10 +133,12 @@ func (m meterReadings) expiryWarning(meter string, idle []keyReadings, round tim
 	w := Warning{
 		Kind:  "no_expiry",
 		Meter: meter,
-		Problem: fmt.Sprintf("a job seems to record the levels of %s every %s, but the meter has no expire_after, "+
-			"so a key that the job leaves out is billed for ever", meter, units.Age(round)),
+		Problem: fmt.Sprintf("a job seems to record the levels of %s every %s, but the meter has no expire_after, so if "+
+			"the job stops reporting a key, such as a deleted volume, that key's last level is billed for ever",
+			meter, units.Age(round)),
 		Fix: fmt.Sprintf("set usage.meters.%s.expire_after to %s or so, or to 0 if each level is meant to count until "+
-			"the next: see Regular readings in docs/billing/levels.md", meter, units.Duration(2*max(round.Round(time.Minute), time.Minute))),
+			"the next one. See Regular readings in docs/billing/levels.md",
+			meter, units.Duration(2*max(round.Round(time.Minute), time.Minute))),
 	}
 	leftOut := slices.DeleteFunc(slices.Clone(idle), func(k keyReadings) bool {
 		return m.Latest.Sub(k.Times[0]) <= round+round/2 || m.Now.Sub(k.Times[0]) <= k.patience(round)
@@ -146,19 +149,19 @@ func (m meterReadings) expiryWarning(meter string, idle []keyReadings, round tim
 	slices.SortStableFunc(leftOut, func(a, b keyReadings) int { return a.Times[0].Compare(b.Times[0]) })
 	var named []string
 	for _, k := range leftOut[:min(len(leftOut), mostKeysNamed)] {
-		named = append(named, fmt.Sprintf("%q of tenant %q at %s since %s", k.Key, k.Tenant, k.Levels[0], timestamp(k.Times[0])))
+		named = append(named, fmt.Sprintf("%q of tenant %q at the level %s since %s",
+			k.Key, k.Tenant, k.Levels[0], units.Time(k.Times[0])))
 	}
 	if more := len(leftOut) - mostKeysNamed; more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
 	w.Kind = "stopped_readings"
 	w.TenantKey = leftOut[0].Tenant
-	w.Problem += ". These are still billed: " + strings.Join(named, ", ")
-	w.Fix = "for each key that is gone, record a level of 0, dated when it went, which refunds the time since; then " + w.Fix
+	w.Problem += ". These keys get no more readings, and are still billed: " + strings.Join(named, ", ")
+	w.Fix = "for each key that no longer exists, record a level of 0, dated when it was removed. That refunds the time " +
+		"since. Then " + w.Fix
 	return w
 }
-
-func timestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 // jobRhythm reports whether a sample of a meter's keys shows a job, and how often that runs.
 func jobRhythm(sample []keyReadings) (round time.Duration, byJob bool) {

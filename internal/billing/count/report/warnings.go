@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/count/store"
 )
 
@@ -33,7 +34,7 @@ func ReadWarnings(ctx context.Context, db store.Queryer) ([]Warning, error) {
 		if err := row.Scan(&w.Kind, &w.Meter, &w.TenantKey, &at, &number, &omitted); err != nil {
 			return w, err
 		}
-		w.describe(at.UTC().Format(time.RFC3339), number)
+		w.describe(units.Time(at), number)
 		w.MayBeChance = w.Kind == "silent" && number == 0
 		if omitted > 0 {
 			w.Problem += fmt.Sprintf(" (and %d more of this kind)", omitted)
@@ -70,33 +71,47 @@ func (w *Warning) describe(at string, number int64) {
 	whose := fmt.Sprintf("tenant %q has usage of %s", w.TenantKey, w.Meter)
 	switch w.Kind {
 	case "dimension":
-		w.Problem = fmt.Sprintf("%s since %s with a dimension that is empty, longer than 100 characters or has spaces around it: its items will be quarantined", whose, at)
-		w.Fix = "correct the producer; then, unless somebody has done one of these, either take the usage back and record it again, or replace the quarantined items"
+		w.Problem = fmt.Sprintf("%s since %s with a dimension that is empty, longer than 100 characters or has spaces "+
+			"around it. That usage will be quarantined, so it won't be billed", whose, at)
+		w.Fix = "correct the application. Then either take the usage back and record it again, or correct the " +
+			"quarantined items with weir replace. Do only one of the two, and only if nobody has done either"
 	case "ended_level":
-		w.Problem = fmt.Sprintf("%s whose level ended with a change of the meter's aggregate or dimensions, or by weir usage end-levels, noticed at %s", whose, at)
-		w.Fix = "unless you have done so, record each level that still holds again, dated at the hour of the change; this warning ends after 7 days"
+		w.Problem = fmt.Sprintf("%s whose level is no longer billed. The level ended when the meter's aggregate or "+
+			"dimensions changed, or when somebody ran weir usage end-levels. weir noticed that at %s", whose, at)
+		w.Fix = "if a level should still be billed, record it again, dated at the hour of the change, unless you have " +
+			"done so. This warning ends after 7 days"
 	case "future":
-		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s: it is missing from the current bill", whose, at)
-		w.Fix = "check the producer's clock and unit of time, then correct the usage, unless its time is right or somebody has done so: " +
-			"update the row of a followed table, or see Corrections in docs/billing/usage.md. A sum or count that stays is sent when its time comes"
+		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s. That usage is missing from the current bill", whose, at)
+		w.Fix = "check the application's clock and its unit of time. If the date is wrong, correct the usage, unless " +
+			"somebody has done so: update the row if it is in a followed table, and otherwise see Corrections in " +
+			"docs/billing/usage.md. If you change nothing, the usage of a sum or count is sent when its time comes"
 	case "max_series":
-		w.Problem = fmt.Sprintf("%s in %d series of one window, more than max_series, since %s: those windows aren't billed", whose, number, at)
-		w.Fix = "weir usage series --tenant shows them; use fewer dimensions, or raise max_series if the provider takes more"
+		w.Problem = fmt.Sprintf("%s with %d combinations of dimensions in one window, which is more than max_series "+
+			"allows. The affected windows, the first from %s, aren't billed", whose, number, at)
+		w.Fix = "give the meter fewer dimensions, or raise max_series if the provider takes more. weir usage series " +
+			"--tenant shows the combinations"
 	case "negative_level":
-		w.Problem = fmt.Sprintf("%s with a negative level, counted at %s: it lowers the bill for as long as it holds", whose, at)
-		w.Fix = "record each key's new level, not the difference: see Corrections in docs/billing/levels.md; this warning ends after 7 days"
+		w.Problem = fmt.Sprintf("%s with a negative level, counted at %s. That level lowers the bill until a new one is "+
+			"recorded", whose, at)
+		w.Fix = "record each key's new level, not the difference. See Corrections in docs/billing/levels.md. This " +
+			"warning ends after 7 days"
 	case "no_key":
-		w.Problem = fmt.Sprintf("%s without any key, most recently at %s: the meter counts unique keys, so it bills nothing", whose, at)
+		w.Problem = fmt.Sprintf("%s without any key, most recently at %s. The meter counts unique keys, so that usage "+
+			"isn't billed", whose, at)
 		w.Fix = "record the usage again with its key"
 	case "old_level":
-		w.Problem = fmt.Sprintf("%s with levels that were too old to bill in full, counted at %s: they date from more than 35 days before, or their rows were gone before the meter was configured", whose, at)
-		w.Fix = "check that the current levels are right, and bill the earlier time by hand, unless an invoice has it already; this warning ends after 7 days"
+		w.Problem = fmt.Sprintf("%s with levels that were too old to bill in full, counted at %s. Either they were "+
+			"backdated by more than 35 days, or their rows were removed before the meter was configured", whose, at)
+		w.Fix = "check that the current levels are right, and bill the earlier time by hand, unless an invoice has it " +
+			"already. This warning ends after 7 days"
 	case "planned":
-		w.Problem = fmt.Sprintf("%s that is dated at its next renewal, %s: weir sends it then", whose, at)
-		w.Fix = "no action is needed; if the change is called off, record the right level with the same time, or for a maximum run weir usage correct"
+		w.Problem = fmt.Sprintf("%s that is dated at the tenant's next renewal, %s. weir sends that usage then", whose, at)
+		w.Fix = "no action is needed. If the planned change is cancelled, record the right level with the same time. " +
+			"For a max meter, run weir usage correct instead"
 	case "silent":
-		w.Problem = fmt.Sprintf("meter %s has fallen silent: its latest counted usage is of %s", w.Meter, at)
-		w.Fix = "check that its producers still record usage; for a retired meter, this warning ends after 35 days"
+		w.Problem = fmt.Sprintf("meter %s seems to get no more usage: its latest counted usage is from %s", w.Meter, at)
+		w.Fix = "check that your application still records this meter's usage. If you have retired the meter, do " +
+			"nothing: this warning ends after 35 days"
 	}
 }
 
@@ -108,9 +123,9 @@ func timeZoneWarning(s shiftedView) Warning {
 	return Warning{
 		Kind:  "time_zone",
 		Meter: s.meter,
-		Problem: fmt.Sprintf("the newest rows of %s are dated %g hours %s they were written, as by a wrong "+
-			"time zone: usage may be billed in another period, or not at all", s.view, s.by.Abs().Hours(), direction),
-		Fix: "correct the zone of the column at with CREATE OR REPLACE VIEW, or in the application; " +
-			"rows that are counted keep their time: see Corrections in docs/billing/usage.md",
+		Problem: fmt.Sprintf("the newest rows of %s are dated %g hours %s they were written, which suggests a wrong "+
+			"time zone. Their usage may be billed in another period, or not at all", s.view, s.by.Abs().Hours(), direction),
+		Fix: "correct the time zone in the application, or in the view's column named at, with CREATE OR REPLACE VIEW. " +
+			"Rows that are already counted keep their wrong time; to fix those, see Corrections in docs/billing/usage.md",
 	}
 }

@@ -40,6 +40,7 @@ func (a Aside) Failure() string {
 	if len(a.Tenants) == 0 {
 		return ""
 	}
-	what := fmt.Sprintf("the database refuses a window of tenant %.100q (%s), and the usage of such tenants waits, %d in all", a.Tenants[0], a.Cause, len(a.Tenants))
+	what := fmt.Sprintf("the database refuses to store the counted usage of tenant %.100q (%s), so that tenant's usage "+
+		"isn't billed yet (such tenants in all, %d)", a.Tenants[0], a.Cause, len(a.Tenants))
 	return strings.ReplaceAll(what, ": ", " ") + ": remove or correct the constraint or trigger"
 }

@@ -76,5 +76,5 @@ func Blame(ctx context.Context, db DB, cause error, tables ...string) error {
 	if who == "" {
 		return cause
 	}
-	return fmt.Errorf("%w; what it needs is locked by %s: end that", cause, who)
+	return fmt.Errorf("%w; the lock is held by %s: end that transaction", cause, who)
 }

@@ -12,7 +12,7 @@ import (
 
 // ErrBusy is returned by Cut if another relay is cutting or has just done so, or if somebody has locked the usage.
 // Nothing has changed: try again later. Test for it with errors.Is.
-var ErrBusy = errors.New("the usage is locked, or another relay counts it")
+var ErrBusy = errors.New("the usage is locked, or another relay is counting it")
 
 // ErrSkipped ends a cut that would lose usage without an error of the database.
 var ErrSkipped = errors.New("a trigger has skipped a row")
@@ -33,11 +33,12 @@ func Refusal(err error) string {
 type CopiedError struct{ Source string }
 
 func (e *CopiedError) Error() string {
-	mend := "run weir usage adopt, which lets the copy go on counting"
+	mend := "run weir usage adopt"
 	if e.Source != Own {
 		mend = "run weir usage detach " + e.Source + " --lose-uncounted, and attach the table again under another name"
 	}
-	return "nothing is counted, since this is a copy by a dump or a subscription, or its transaction ids went backwards, so those of its rows mean nothing here: " + mend
+	return "nothing is counted, since this database was copied by a dump or by logical replication, or its transaction " +
+		"ids went backwards. weir can't tell which rows it has already counted. To go on, " + mend
 }
 
 // Busy adds ErrBusy to errors that mean it.

@@ -89,7 +89,8 @@ func Stopped(source string, state cursor.State) error {
 	case cursor.Copied:
 		return &CopiedError{source}
 	case cursor.Rewound:
-		return errors.New("nothing is counted, since the server's transaction ids went backwards: counting resumes when they pass the cursor; see docs/relay/tables.md")
+		return errors.New("nothing is counted, since the server's transaction ids went backwards. Counting resumes once " +
+			"they pass the last id that weir has counted; see docs/relay/tables.md")
 	}
 	return nil
 }
