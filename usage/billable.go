@@ -63,7 +63,8 @@ func (r *Rules) checkQuantity(e Event) error {
 	case before > itemDigits:
 		return &FieldError{"value", fmt.Sprintf("has %d digits before the point, at most %d can be billed: use a larger unit", before, itemDigits)}
 	case r.Aggregate == "last" && (after > itemDecimals || before+after > itemDigits): // other aggregates carry the rest over
-		return &FieldError{"value", fmt.Sprintf("is a level with more than %d digits or %d decimals: round it", itemDigits, itemDecimals)}
+		return &FieldError{"value", fmt.Sprintf("has more than %d digits or %d decimals, too many for a meter with the "+
+			"aggregate last: round it", itemDigits, itemDecimals)}
 	}
 	return nil
 }

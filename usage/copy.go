@@ -48,7 +48,7 @@ func Copy(ctx context.Context, tx pgx.Tx, events iter.Seq[Event]) (int64, error)
 // copyable checks an event for Copy.
 func (e Event) copyable() error {
 	if e.ID != "" {
-		return &FieldError{"event_id", "is set, and COPY can't look it up: use Record"}
+		return &FieldError{"event_id", "is set, but Copy can't check ids for repeats: use Record"}
 	}
 	return e.Validate()
 }

@@ -29,10 +29,12 @@ const (
 func (r Reason) String() string {
 	switch r {
 	case Different:
-		return "is recorded with other content or another time, and the first version counts: if this is a repeat, drop it, " +
-			"since a new id would count it twice; if it is a correction, record only the difference as a new event"
+		return "is recorded with other content or another time, and only the first version is billed. If this is a " +
+			"repeat, drop it, since a new id would count it twice. If it is a correction, record only the difference as " +
+			"a new event"
 	case Forgotten:
-		return "happened too long ago to tell whether it is recorded: if it isn't, record it without an id"
+		return "happened too long ago for weir to tell whether it is already recorded: if you are sure that it isn't, " +
+			"record it without an id"
 	}
 	return string(r)
 }

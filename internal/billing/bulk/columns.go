@@ -109,7 +109,7 @@ func (c *columns) resolve(name, what string) (string, error) {
 		}
 		return c.inherited(name)
 	case inner == "":
-		return "", fmt.Errorf("the %s %q is incomplete: write the key behind the dot", what, name)
+		return "", fmt.Errorf("the %s %q is incomplete: write the key after the dot", what, name)
 	case len(known) == 1:
 		return c.object + "." + known[0], nil
 	case inner == lower:
@@ -138,17 +138,17 @@ func (c *columns) unknown(names []string, what string) error {
 	case len(names) == 1:
 		return c.oneUnknown(names[0], what)
 	}
-	return fmt.Errorf("%d %ss aren't those of an %s: %s. There are %s. Map those that you need with --column FROM=TO%s",
+	return fmt.Errorf("%d %ss aren't fields of an %s: %s. The fields are %s. Map those that you need with --column FROM=TO%s",
 		len(names), what, c.noun, quotedList(names[:min(len(names), most)]), strings.Join(c.keys, ", "),
 		cmp.Or(c.advice, ", and leave out each other one with --ignore"))
 }
 
 func (s schema) oneUnknown(name, what string) error {
-	text := fmt.Sprintf("the %s %q isn't one of an %s", what, name, s.noun)
+	text := fmt.Sprintf("the %s %q isn't a field of an %s", what, name, s.noun)
 	if near := setting.Nearest(name, s.keys); near != "" {
 		text += "; did you mean " + near + "?"
 	} else {
-		text += ": there are " + strings.Join(s.keys, ", ") + "."
+		text += ": the fields are " + strings.Join(s.keys, ", ") + "."
 	}
 	return fmt.Errorf("%s Map it with --column %s, or leave it out with --ignore %s", text,
 		sanitize.Argument(name+"=KEY"), sanitize.Argument(name))
@@ -157,7 +157,7 @@ func (s schema) oneUnknown(name, what string) error {
 // clash returns an error if key can't stand beside the keys before it.
 func (s schema) clash(key string, before []cell) error {
 	if s.incomplete(key) {
-		return fmt.Errorf("has the incomplete path %s: write a key behind each dot", withDots(key))
+		return fmt.Errorf("has the incomplete path %s: write a key after each dot", withDots(key))
 	}
 	for _, c := range before {
 		switch {

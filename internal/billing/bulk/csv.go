@@ -58,8 +58,8 @@ func (r *csvRows) next() (row, error) {
 			return row{}, doubt("line %d is a header with other columns than the first one: load each part of the file by itself, under a name of its own", p.from)
 		}
 		if err == nil && r.swallows(p) {
-			err = fmt.Errorf("has a quote that takes everything up to line %d, although these lines look like records: "+
-				"remove the quotes, or write the record as JSON", p.to)
+			err = fmt.Errorf("has a quoted field that runs on to line %d, although those lines look like separate "+
+				"records: remove the quotes, or write the record as JSON", p.to)
 		}
 		next := row{line: p.from, err: err}
 		if utf8.ValidString(r.text) {
@@ -93,7 +93,7 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 	r.text = string(p.text)
 	joined := ""
 	if p.to > p.from {
-		joined = fmt.Sprintf(": the quote that it opens takes everything up to line %d", p.to)
+		joined = fmt.Sprintf(": its quoted field runs on to line %d", p.to)
 	}
 	switch {
 	case p.long:

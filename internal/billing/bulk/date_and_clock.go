@@ -48,7 +48,8 @@ func wholeAt(at cell, row []cell) (cell, error) {
 	}
 	date = midnight.ReplaceAllString(date, "")
 	if date == "" || strings.Contains(date, ":") || !timeOfDay.MatchString(clock) {
-		return at, fmt.Errorf("the two columns of at have %.40q and %.40q: need a date, and a time of day such as 14:00",
+		return at, fmt.Errorf("the two columns that are mapped to at have %.40q and %.40q: need a date, and a time of "+
+			"day such as 14:00",
 			at.text, row[second].text)
 	}
 	at.text = date + " " + clock
@@ -86,8 +87,9 @@ func (r *csvRows) checkIgnoredClocks(fields []string) error {
 			watch.first = strings.Clone(clock)
 		}
 		if name := r.header[watch.place]; clock != watch.first {
-			return doubt("at is only a date, and the column %q has times of day: add them to the date with --column %s, "+
-				"or date each line at midnight with --ignore %s", name, sanitize.Argument(name+"=at"), sanitize.Argument(name))
+			return doubt("the event's time (at) is only a date, while the column %q has times of day: add them to the "+
+				"date with --column %s, or date each line at midnight with --ignore %s",
+				name, sanitize.Argument(name+"=at"), sanitize.Argument(name))
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/bulk/imported"
 	"github.com/weir-relay/weir/usage"
 )
@@ -67,10 +68,11 @@ func (im *Import) dividedDays(ctx context.Context, tx pgx.Tx, records []Record[u
 	why := map[int]string{}
 	for n, at := range began {
 		if at != nil {
-			why[places[n]] = fmt.Sprintf("seems to be a day's total, and its customer has left a trial, changed or subscribed within that day, at %s: "+
-				"date what is owed before that time at the day's start, and the rest at that time; "+
-				"or add --whole-days to count each total at the time that it has",
-				at.UTC().Format(time.RFC3339))
+			why[places[n]] = fmt.Sprintf("seems to be a whole day's total, but the customer subscribed, left a trial or "+
+				"changed during that day, at %s, and weir can't split a total. Split the line in two: date the usage "+
+				"that is owed from before that time at the day's start, and the rest at that time. Or add --whole-days "+
+				"to bill each total at the time that its line has",
+				units.Time(*at))
 		}
 	}
 	return why, err

@@ -261,7 +261,7 @@ func TestUnclearInputs(t *testing.T) {
 	}{
 		"point between semicolons": {"meter;value\nm;1.734", Dialect{}, "--decimal comma"},
 		"comma between commas":     {"meter,value\nm,\"1,734\"", Dialect{}, "--decimal comma"},
-		"one slip":                 {"meter,value\nm,1.734\nm,\"1,5\"", Dialect{}, `would make thousands of "1.734" in line 2`},
+		"one slip":                 {"meter,value\nm,1.734\nm,\"1,5\"", Dialect{}, `would read "1.734" in line 2`},
 		"both signs":               {"meter;value\nm;1.5\nm;1,5", Dialect{}, `line 3: "1,5" has a decimal comma, but "1.5" in line 2`},
 		"point against the flag":   {"meter;value\nm;1.5", Dialect{Decimal: "comma"}, "line 2: value is \"1.5\": need a number with a decimal comma"},
 		"day or month":             {head + "a,1,01/02/2026 10:00Z,", Dialect{}, "--date-order dmy"},
@@ -286,7 +286,7 @@ func TestUnclearInputs(t *testing.T) {
 		"line in an array":         {"[\n{\"meter\":\"m\"},\n\n{\"x\":\n1}]", Dialect{}, `line 4: the key "x"`},
 		"gzip that is cut off":     {gzipped(head + "a,1,1798120987,\n")[:40], Dialect{}, "cut off"},
 		"missing value":            {`{"meter":"m"}` + "\n" + `{"meter":"m","value":9}`, Dialect{}, "line 1: value is missing"},
-		"stray quotes":             {"meter,value,key\nm,5,\"x\nm,6,y\nm,7,z\"", Dialect{}, "line 2: has a quote that takes everything up to line 4"},
+		"stray quotes":             {"meter,value,key\nm,5,\"x\nm,6,y\nm,7,z\"", Dialect{}, "line 2: has a quoted field that runs on to line 4"},
 		"second header":            {"meter,value,key\nm,5,7\nmeter,key,value\nm,7,5", Dialect{}, "line 3 is a header with other columns"},
 		"backslash between tabs":   {"tenant_key\tvalue\nA\\\\b\t1", Dialect{}, "--format copy"},
 		"year or day":              {head + "a,1,26/12/24 10:00Z,", Dialect{}, "--date-order ymd"},

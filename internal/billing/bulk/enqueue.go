@@ -48,8 +48,8 @@ func (e *Enqueue) put(ctx context.Context, tx pgx.Tx, records []Record[outbox.It
 	var sent []int
 	for i, it := range items {
 		if version, ok := others[i]; ok {
-			done[i].refused = fmt.Sprintf("exists with the mapping_version %s, which a spreadsheet may have saved as %s: "+
-				"write %[1]s", version, it.MappingVersion)
+			done[i].refused = fmt.Sprintf("already exists with the mapping_version %s, which a spreadsheet may have "+
+				"changed to %s: write %[1]s in the file", version, it.MappingVersion)
 			continue
 		}
 		items[len(sent)] = it

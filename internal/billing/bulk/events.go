@@ -14,8 +14,9 @@ import (
 // Events is the kind of input whose records are raw usage.
 var Events = Kind[usage.Event]{
 	noun: "event", keys: keysOf[usage.Event](), object: "dimensions", lower: true,
-	advice: " or --meter NAME=COLUMN, give a missing one with --tenant or --meter NAME, and add --ignore-others",
-	build:  buildEvent,
+	advice: " or --meter NAME=COLUMN. If the file has no tenant or meter, give it with --tenant or --meter NAME. Add " +
+		"--ignore-others to leave out the rest",
+	build: buildEvent,
 }
 
 // EventsOf is Events for meters with these rules. In a header whose case a program has changed, such as
@@ -76,8 +77,8 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 	}
 	switch {
 	case s.IgnoreOthers && !valued && !s.fanned:
-		first = errors.New("has no value, and an ignored column may be meant: " +
-			"name it with --column FROM=value, or count lines with --meter NAME=1")
+		first = errors.New("has no value, which may be in an ignored column: name that column with --column FROM=value, " +
+			"or count lines with --meter NAME=1")
 	case !s.settled:
 		if !e.At.IsZero() {
 			s.spans.Add(&e)
@@ -86,7 +87,7 @@ func buildEvent(cells []cell, s *spelling) (e usage.Event, first error) {
 	case first == nil && !valued && s.lacksValues():
 		first = errors.New("has no value, nor has any other line: correct the path in --column FROM=value")
 	case first == nil && !valued && slices.Contains(s.Valued, e.Meter):
-		first = errors.New("value is missing, although other lines of the meter have one: write a number, also if it is 1")
+		first = errors.New("value is missing, although other lines of the meter have one: write a number, even if it is 1")
 	}
 	return e, first
 }
@@ -138,7 +139,8 @@ func identifiable(e usage.Event, name string) error {
 	case e.Source != "":
 		return errors.New("has a source and no event_id: add the event_id, or leave out both")
 	case name == "":
-		return errors.New("has no event_id, and the input has no name by which to recognise the line: add --name")
+		return errors.New("has no event_id, and the input has no name by which weir could recognise the line in a later " +
+			"import: add --name")
 	}
 	return nil
 }

@@ -56,7 +56,8 @@ func (f *File[T]) detect() error {
 		d.inherit(f.refused.Dialect)
 		d.Encoding = "" // weir has written this file in UTF-8, whatever the original had
 		if f.header = f.refused.Header; f.header != nil && f.refused.Delimiter == "" {
-			return inputError("the origin of the refused lines has a header and no delimiter: restore it")
+			return inputError("in this file of refused lines, the field origin has a header but no delimiter: restore " +
+				"that field as weir wrote it")
 		}
 		if err := d.check(); err != nil {
 			return err

@@ -93,7 +93,8 @@ func (im *Import) plan(ctx context.Context, f *File[usage.Event], db *connect.Po
 	}
 	restates := im.Restate || !im.RestateFrom.IsZero()
 	if restates && f.refused != nil {
-		return inputError("a file of refused lines restates nothing: correct the export itself, and restate that")
+		return inputError("--restate can't be used with a file of refused lines: correct the export itself, and import " +
+			"that with --restate")
 	}
 	if origin.Name, origin.From = im.Name, from; db == nil {
 		return nil
@@ -243,7 +244,7 @@ func (im *Import) check(r *Record[usage.Event]) error {
 		return err
 	}
 	if r.Item.Source == "import/"+im.Name {
-		return errors.New("has the source under which weir keeps the lines of this file: choose another --name")
+		return errors.New("has a source that weir reserves for this file's lines without an event_id: choose another --name")
 	}
 	return im.Billable(r.Item)
 }
@@ -305,7 +306,8 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 		case early:
 			done[i].early = true
 		case changed:
-			done[i] = outcome{existing: true, refused: usage.Different.String() + ", as --restate does for sums"}
+			done[i] = outcome{existing: true, refused: usage.Different.String() + ". For a sum meter, --restate records " +
+				"that difference for you"}
 		case lapsed:
 			done[i].refused = "happened too long ago for weir to tell whether an earlier import of this name has recorded it: " +
 				"import only the lines that you know to be missing, with another --name and --backfill"
@@ -326,8 +328,9 @@ func (im *Import) put(ctx context.Context, tx pgx.Tx, records []Record[usage.Eve
 		case imported.Existing:
 			o.existing = true
 		case usage.Forgotten:
-			o.refused = "happened too long ago for weir to tell whether it is recorded (usage.dedupe_window): " +
-				"if you are sure that it isn't, add --backfill, which may count it again if it is"
+			o.refused = "happened too long ago for weir to tell whether it is already recorded (see " +
+				"usage.dedupe_window). If you are sure that the event is new, add --backfill. An event that is already " +
+				"recorded would then be billed twice"
 		default:
 			*o = outcome{existing: r.Reason == usage.Different, refused: r.Reason.String()}
 		}

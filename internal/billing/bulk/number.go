@@ -21,7 +21,7 @@ func (s *spelling) number(c cell) (string, error) {
 	text := strings.TrimSpace(c.text)
 	switch {
 	case text == "", c.form == literal && text == "null":
-		return "", fmt.Errorf("%s is empty: write a number, also if it is 0 or 1", c.name)
+		return "", fmt.Errorf("%s is empty: write a number, even if it is 0 or 1", c.name)
 	case c.form == literal, digits(text):
 		return text, nil
 	case c.form == plain && strings.Contains(text, "E+") && shortened.MatchString(text):
@@ -54,7 +54,8 @@ func (s *spelling) settleDecimal() error {
 	case usual == 0 && d.only[1].line == 0 && s.thousands[0].line == 0:
 		s.Decimal = "point"
 	case d.only[odd].line != 0 && d.only[usual].line == 0 && s.thousands[odd].line != 0:
-		return fmt.Errorf("line %d: %.40q has %s, which would make thousands of %.40q in line %d: add --decimal point or --decimal comma",
+		return fmt.Errorf("line %d: %.40q has %s, so weir would read %.40q in line %d as a number in the thousands: add "+
+			"--decimal point or --decimal comma",
 			d.only[odd].line, d.only[odd].text, d.means[odd], s.thousands[odd].text, s.thousands[odd].line)
 	}
 	return d.settle()

@@ -70,8 +70,8 @@ func TestUnsentKeysAreNamedFirst(t *testing.T) {
 		"another case":       {last: line("", now, `, "Dimensions": {"model": "large"}`), doubt: `"Dimensions"`},
 		"beside the real":    {last: line("", now, `, "dimension": "3D", "dimensions": {}`), notice: `"dimension"`},
 		"a lane of messages": {last: line("events", "2020-01-01T00:00:00Z", `, "dimension": 3`)},
-		"old usage":          {last: line("", "2020-01-01T00:00:00Z", ""), notice: "the timestamp of 1 item, first in line 2"},
-		"future usage":       {last: line("", "2100-01-01T00:00:00Z", ""), notice: "the timestamp of 1 item, first in line 2"},
+		"old usage":          {last: line("", "2020-01-01T00:00:00Z", ""), notice: "1 item, the first in line 2, whose timestamp"},
+		"future usage":       {last: line("", "2100-01-01T00:00:00Z", ""), notice: "1 item, the first in line 2, whose timestamp"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, err := open(t, Items, line("", now, "")+tt.last, Dialect{})

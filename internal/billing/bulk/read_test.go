@@ -48,13 +48,13 @@ func TestCSVRecords(t *testing.T) {
 		bad   map[int]string
 	}{
 		"quote at the end":      {"a,1\n\"", []int{2}, map[int]string{3: "has a quote that isn't closed"}},
-		"quote never closed":    {"a,1\nb,\"2\nc,3\nd,4\n", []int{2}, map[int]string{3: "isn't closed: the quote that it opens takes everything up to line 5"}},
-		"quote closed by next":  {"a,\"1\nb,2\nc,\"3\"\nd,4\n", []int{5}, map[int]string{2: "up to line 4"}},
+		"quote never closed":    {"a,1\nb,\"2\nc,3\nd,4\n", []int{2}, map[int]string{3: "isn't closed: its quoted field runs on to line 5"}},
+		"quote closed by next":  {"a,\"1\nb,2\nc,\"3\"\nd,4\n", []int{5}, map[int]string{2: "on to line 4"}},
 		"quote in a field":      {"a\"b,1\nc,2\n", []int{3}, map[int]string{2: "is not CSV"}},
 		"text behind a quote":   {"\"a\"b,\"1\nc,2\n", []int{3}, map[int]string{2: "is not CSV"}},
 		"long line":             {"a,1\nb," + long + "\nc,3\n", []int{2, 4}, map[int]string{3: "is longer than 4.0 MiB"}},
-		"long field in quotes":  {"b,\"" + long + "\n\"\nc,3\n", []int{4}, map[int]string{2: "is longer than 4.0 MiB: the quote that it opens takes everything up to line 3"}},
-		"long and never closed": {"a,1\n\"" + strings.Repeat("x,y\n", maxRecord/2), []int{2}, map[int]string{3: "up to line 2097154"}},
+		"long field in quotes":  {"b,\"" + long + "\n\"\nc,3\n", []int{4}, map[int]string{2: "is longer than 4.0 MiB: its quoted field runs on to line 3"}},
+		"long and never closed": {"a,1\n\"" + strings.Repeat("x,y\n", maxRecord/2), []int{2}, map[int]string{3: "on to line 2097154"}},
 		"many fields":           {strings.Repeat(",", maxRecord/2) + "\na,1\n", []int{3}, map[int]string{2: "has more than 1000 columns"}},
 		"line ends":             {"a,\"x\r\ny\"\r\n\r\nb,2\r\nc,3", []int{2, 5, 6}, nil},
 		"lines within quotes":   {"a,\"1\n\n\"\"2\"\"\n\"\nb,2\n", []int{2, 6}, nil},

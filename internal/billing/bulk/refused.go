@@ -58,9 +58,10 @@ func corrections(from *Origin, objects *objects) (func(int, []byte) row, error) 
 		case err != nil:
 			return row{line: line, input: string(text), err: err}
 		case r.Origin != nil && !reflect.DeepEqual(r.Origin, from):
-			return row{line: line, err: errors.New("has another origin than the first line: load each file of refused lines by itself")}
+			return row{line: line, err: errors.New("was refused in another load than the first line: load each file of " +
+				"refused lines by itself")}
 		case !filled(r.Input):
-			return row{line: line, err: errors.New("has no input: write the corrected line into it")}
+			return row{line: line, err: errors.New("has an empty field input: write the corrected line into that field")}
 		case from.Header == nil:
 			return objects.row(line, []byte(strings.TrimSpace(r.Input)))
 		}
@@ -68,7 +69,7 @@ func corrections(from *Origin, objects *objects) (func(int, []byte) row, error) 
 		table.in.quotes.state = fieldStart
 		corrected, err = table.next()
 		if _, _, rest := table.read(); err != nil || corrected.err == nil && !isEnd(rest) {
-			corrected.err = errors.New("input must be one record")
+			corrected.err = errors.New("the field input must hold exactly one record")
 		}
 		corrected.line, corrected.input = line, r.Input
 		return corrected

@@ -112,13 +112,14 @@ func (s *restatement) plan(ctx context.Context, db *connect.Pool, u *unknown) er
 	untaken := s.ledger.Untaken()
 	switch {
 	case u.lines != nil && !s.ledger.Named && len(untaken) == 0 && (u.ids == 0 || u.earliest != math.MaxInt64):
-		return doubt("no import has the name %q, so there is nothing to restate: pass the earlier export's name as --name, "+
-			"or leave out --restate if this is the first", s.ledger.Name)
+		return doubt("no earlier import has the name %q, so there is nothing to restate: pass the earlier export's name "+
+			"as --name, or leave out --restate if this is the first import", s.ledger.Name)
 	case s.repeated != nil:
 		return doubt("these lines have the id of an earlier line, and other content: %s. Keep one line for each id", listed(s.repeated))
 	case u.ids < s.ledger.IDs && !s.ledger.Append:
-		return doubt("the file lacks ids of the earlier export, and weir can't find their events. " +
-			"To take one back, keep its line with the value 0. If they all stay billed, add --append")
+		return doubt("the file lacks event ids that the earlier export had, and weir can't take back an event that has " +
+			"no line. To take an event back, keep its line with the value 0. If all missing events should stay billed, " +
+			"add --append")
 	}
 	u.missing -= len(untaken)
 	levels, err := s.subtract(ctx, db, untaken)
@@ -126,8 +127,8 @@ func (s *restatement) plan(ctx context.Context, db *connect.Pool, u *unknown) er
 		return err
 	}
 	if levels != nil && !s.ledger.Append {
-		return doubt("the file lacks %s, and only the aggregate sum has differences. To keep such events, "+
-			"and record their changed lines in full, add --append", named(*levels))
+		return doubt("the file lacks %s, but --restate can take back usage only on a sum meter. To keep such events "+
+			"billed, and record their changed lines as further events, add --append", named(*levels))
 	}
 	return s.differ()
 }
@@ -151,8 +152,9 @@ func (s *restatement) subtract(ctx context.Context, db *connect.Pool, untaken []
 		for _, t := range traces {
 			sign := rows[t.Content].Sign(t)
 			if sign == 0 {
-				return nil, doubt("weir can't find all rows of the earlier export in weir.usage, which may have dropped them (usage.keep): " +
-					"import only the differences, under a --name of their own")
+				return nil, doubt("weir can't find all rows of the earlier export in weir.usage, which keeps rows only " +
+					"as long as usage.keep says. Work out the differences yourself, and import only those, under a new " +
+					"--name")
 			}
 			r := *rows[t.Content]
 			r.Source = id.source
@@ -193,18 +195,22 @@ func (s *restatement) differ() error {
 
 // admit returns a Doubt if a difference may not be one, or can't be billed.
 func (s *restatement) admit(e usage.Event) error {
-	const later = "To leave that time as it is, restate only what came later, with --restate-from TIME"
+	const later = "To leave that usage as it is, restate only later usage, with --restate-from TIME"
 	switch err := s.billable(e); {
 	case s.unread != nil && e.Value[0] == '-':
-		return doubt("weir would lower %s, but it may be in a line that can't be read: %s. "+
-			"Correct or remove these lines; --dry-run without --restate shows their mistakes", named(e), listed(s.unread))
+		return doubt("weir would lower %s, but that event may be in a line that can't be read: %s. Correct or remove "+
+			"these lines; --dry-run without --restate shows their mistakes", named(e), listed(s.unread))
 	case s.first.IsZero():
-		return doubt("the file has no usage, and would take back all of the earlier export: if that is right, keep a line with the value 0")
+		return doubt("the file has no usage, so --restate would take back all of the earlier export. If you mean that, " +
+			"keep one line with the value 0")
 	case e.ID == "" && e.At.Before(s.first) && s.from.IsZero():
-		return doubt("the file begins after %s. If the export covers only the latest days, add --restate-from %s. "+
-			"If that usage is gone or has moved, take it back with --restate-from %s", named(e), stamp(s.first), stamp(e.At))
+		return doubt("the file begins after %s, which the earlier export had. If the export covers only the latest "+
+			"days, add --restate-from %s. If the earlier usage was removed or has a new time, take it back with "+
+			"--restate-from %s",
+			named(e), stamp(s.first), stamp(e.At))
 	case s.ledger.TooOld(&e):
-		return doubt("%s is too old for weir to know all that is recorded (usage.dedupe_window). "+later, named(e))
+		return doubt("%s is too old to restate: weir remembers what it has recorded only as long as usage.dedupe_window "+
+			"says. "+later, named(e))
 	case err != nil:
 		return doubt("the difference to %s can't be billed: %v. "+later, named(e), err)
 	}

@@ -187,8 +187,8 @@ func (f filter) check(text string) error {
 	listed := slices.Contains(f.texts, text)
 	for _, want := range f.texts {
 		if !listed && plainly(text) == plainly(want) {
-			return doubt("%s is %.40q, which may mean %q: write it in --where as the file does, "+
-				"or name a marker of missing values with --null", f.cell, text, want)
+			return doubt("%s is %.40q, which may mean the %q in --where: spell the value in --where as the file does, "+
+				"or if it stands for a missing value, name it with --null", f.cell, text, want)
 		}
 	}
 	if listed == f.not {

@@ -36,8 +36,9 @@ func (e *Enqueue) plan(ctx context.Context, f *File[outbox.Item], _ *connect.Poo
 			"depends on one, map it with --column payload.KEY=payload.dimensions.KEY.", quotedList(slices.Sorted(maps.Keys(found.keys)))))
 	}
 	if found.outOfTime > 0 {
-		e.Notice(fmt.Sprintf("The provider won't take the timestamp of %s, first in line %d: over 35 days ago, or over a day "+
-			"ahead. Relays quarantine such items, and carry_forward bills old usage on a later invoice.",
+		e.Notice(fmt.Sprintf("The provider won't accept %s, the first in line %d, whose timestamp is over 35 days ago "+
+			"or over a day ahead. Relays quarantine such items instead of sending them. If the meter has carry_forward, "+
+			"old usage is billed on a later invoice.",
 			units.Plural(found.outOfTime, "item"), found.firstLine))
 	}
 	return nil

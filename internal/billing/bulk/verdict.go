@@ -30,8 +30,9 @@ type unknown struct {
 func (im *Import) verdict(u *unknown, corrections bool) error {
 	const (
 		corrected = "weir can't tell a corrected line from a new one.\n"
-		choices   = "If this is another file than the earlier one, give it a --name of its own. If it is the same, and these lines are new events, add --append.\n" +
-			"If it is a newer export of the same usage, add --restate, which records only the differences"
+		choices   = "If this is a different file from the earlier one, give it a --name of its own. If it is the same " +
+			"file, and these lines are new events, add --append.\nIf it is a newer export of the same usage, add " +
+			"--restate, which records only the differences"
 	)
 	rename := ""
 	if len(u.names) > 0 {
@@ -39,39 +40,47 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 		for _, name := range u.names {
 			flags = append(flags, "--name "+sanitize.Argument(name))
 		}
-		rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass that name. Equal events are recorded under %s.\n",
+		rename = fmt.Sprintf("If the file is a copy or a version of an earlier one, pass the earlier file's name. Equal "+
+			"events are recorded under %s.\n",
 			strings.Join(flags, " and "))
 	}
 	switch {
 	case u.lines == nil:
 	case u.reversed != nil:
-		return doubt("--restate has replaced or taken back these lines, so the file may be an outdated export: %s.\n"+
-			"If it is the newest, add --restate. If they are further events, import them under a --name of their own", listed(u.reversed))
+		return doubt("an earlier --restate has replaced or taken back these lines, so the file may be an outdated "+
+			"export: %s.\nIf this is the newest export, add --restate. If the lines are further events, import them "+
+			"under a --name of their own", listed(u.reversed))
 	case u.missing > 0 && u.gap.Kind != imported.Marker && rename != "" && !corrections: // --append would confirm two doubts at once
-		return doubt("the name %q seems wrong: the file lacks %s of that name, and these lines equal events of another: %s.\n"+
-			"%sIf it is a new file with further events, give it a --name of its own, and add --append",
+		return doubt("the name %q seems wrong: the file lacks %s recorded under that name, and these lines equal events "+
+			"recorded under another name: %s.\n%sIf it is a new file with further events, give it a --name of its own, "+
+			"and add --append",
 			im.Name, units.Plural(u.missing, "event"), listed(u.twins), rename)
 	case im.Append:
 	case u.missing > 0 && corrections:
 		return doubt("other imports of %q may have recorded a version of these lines: %s. "+corrected+
 			"If none of them is recorded in any version, add --append", im.Name, listed(u.lines))
 	case u.missing > 0 && u.gap.Kind == imported.Marker:
-		return doubt("release 0.2.0 has taken a text such as NULL for an event_id, and may have recorded one of these lines under it: %s. "+corrected+
-			"It has recorded the first line with each such id, and kept NULL as text in the other columns too. "+
-			"If it has imported this file, remove that line. Then add --append", listed(u.lines))
+		return doubt("weir 0.2.0 took a text such as NULL for an event_id, and may have recorded one of these lines "+
+			"under that id: %s. "+corrected+
+			"That release recorded only the first line with each such id, and kept NULL as text in the other columns "+
+			"too. If you imported this file with 0.2.0, remove that first line. Then add --append", listed(u.lines))
 	case u.missing > 0:
-		return doubt("the file lacks %s recorded under the name %q, and has other lines: %s. "+corrected+"%s.\n"+choices,
+		return doubt("the file lacks %s recorded under the name %q, and has these lines, which weir doesn't recognise: "+
+			"%s. "+corrected+"%s.\n"+choices,
 			units.Plural(u.missing, "event"), im.Name, listed(u.lines), explained(u.gap))
 	case u.twins != nil:
-		return doubt("these lines equal recorded events, whose file, event_id or source was different or is forgotten: %s. weir can't tell a repeated line from a new one.\n"+
-			"%sIf they are the recorded events, restore their ids or remove the lines. If they are further events, add --append", listed(u.twins), rename)
+		return doubt("these lines equal events that are already recorded, under another file name, event_id or source, "+
+			"or under one that weir has forgotten: %s. weir can't tell a repeated line from a new one.\n%sIf the lines "+
+			"are those recorded events, restore their ids or remove the lines. If they are further events, add --append",
+			listed(u.twins), rename)
 	case u.ids < im.ledger.IDs && u.earliest != math.MaxInt64 && !corrections:
-		return doubt("the file lacks ids that it had in an earlier import of the name %q, and has other lines, some without an id: %s. "+corrected+choices,
+		return doubt("the file lacks ids that it had in an earlier import of the name %q, and has these unrecognised "+
+			"lines, some without an id: %s. "+corrected+choices,
 			im.Name, listed(u.lines))
 	case u.untraceable != nil:
-		return doubt("these lines are from a time that another import has covered, whose ids and rows weir has removed since: %s. "+
-			"weir would count them again if that import had them.\n"+
-			"Compare them with what was billed for that time. If they are missing there, add --append", listed(u.untraceable))
+		return doubt("these lines are from a time that another import has covered, and weir no longer keeps that "+
+			"import's ids and rows: %s. If that import had these lines, they would be billed twice.\nCompare them with "+
+			"what was billed for that time. If they are missing there, add --append", listed(u.untraceable))
 	}
 	return nil
 }
@@ -80,12 +89,15 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 func explained(gap imported.Gap) string {
 	switch gap.Kind {
 	case imported.Correction:
-		return fmt.Sprintf("A missing event is line %d as it was corrected in an --errors file: make the same correction in this file", gap.Line)
+		return fmt.Sprintf("One event that the file lacks is line %d, as somebody corrected it in an --errors file. "+
+			"Make the same correction in this file", gap.Line)
 	case imported.Legacy:
-		return fmt.Sprintf("A missing event is line %d as release 0.2.0 read it. If that line is unchanged, 0.2.0 misread it: it took 1.734 for a decimal, "+
-			"an empty value for 1, and NULL or spaces for text. Then --append would count it twice: write the line as it is in weir.usage", gap.Line)
+		return fmt.Sprintf("One event that the file lacks is line %d, as weir 0.2.0 read it. If you haven't changed "+
+			"that line, 0.2.0 misread it: that release took 1.734 for a decimal, an empty value for 1, and NULL or "+
+			"spaces for text. --append would then bill the line twice, so write the line as it is in weir.usage instead",
+			gap.Line)
 	}
-	return "A missing event was imported at " + time.UnixMicro(gap.Run).UTC().Format(time.RFC3339)
+	return "One event that the file lacks was imported at " + units.Time(time.UnixMicro(gap.Run))
 }
 
 // shown is how many lines a message lists.

@@ -51,7 +51,7 @@ func (c *cloudEvent) validate() error {
 		case required.value == "":
 			return fmt.Errorf("%s is missing%s", required.name, required.means)
 		case strings.ContainsRune(required.value, utf8.RuneError):
-			return fmt.Errorf("%s has lost a character: send it in UTF-8", required.name)
+			return fmt.Errorf("%s has an invalid character: send it in UTF-8", required.name)
 		}
 	}
 	if c.SpecVersion != "1.0" {

@@ -99,7 +99,8 @@ func (m *Meter) pick(text []byte) (f fields, err error) {
 		value, nested := lookUp(data, name), lookUp(data, "dimensions."+name)
 		switch {
 		case value != nil && nested != nil && !bytes.Equal(value, nested):
-			return f, fmt.Errorf("data has %q both in dimensions and beside it: keep one", name)
+			return f, fmt.Errorf("data has %q both inside and outside of data.dimensions, with different values: keep "+
+				"one", name)
 		case value != nil:
 			dimensions[name] = value
 		case nested != nil:
@@ -117,8 +118,8 @@ func (m *Meter) quantity(data map[string]json.RawMessage) (fields, error) {
 	case value == nil && m.Aggregate != "unique" && isNull(data, path):
 		return fields{Value: json.RawMessage("null")}, nil
 	case value == nil || string(value) == `""`:
-		return fields{}, fmt.Errorf("data.%s is missing or empty: it is the meter's value_field. "+
-			"If events may lack it, give the meter filter: [%[1]s!=]", path)
+		return fields{}, fmt.Errorf("data.%s is missing or empty: it is the meter's value_field. To ignore events "+
+			"without it, give the meter the setting filter: [%[1]s!=]", path)
 	case m.Aggregate != "unique":
 		return fields{Value: rounded(value)}, nil
 	case whole.Match(value):

@@ -52,8 +52,8 @@ func (r *report) checkGroups(ctx context.Context, tx pgx.Tx, meter, dimension st
 		return err
 	}
 	if len(always) == 0 && !slices.ContainsFunc(r.Usage, func(t Total) bool { return t.Group != "" }) {
-		return refuse(http.StatusBadRequest, "weir can't group by %.100q, which isn't among the meter's dimensions: "+
-			"add it there, and usage is counted by it from then on", dimension)
+		return refuse(http.StatusBadRequest, "weir can't group by %.100q, which isn't among the meter's dimensions: add "+
+			"it to the meter's dimensions, and later usage can be grouped by it", dimension)
 	}
 	var without []string
 	for _, t := range r.Usage {
@@ -62,7 +62,7 @@ func (r *report) checkGroups(ctx context.Context, tx pgx.Tx, meter, dimension st
 		}
 	}
 	if without != nil {
-		r.warn(fmt.Sprintf("usage of %s has no group where it was counted without the dimension %.100q",
+		r.warn(fmt.Sprintf("some usage of %s has no group, because it was counted without the dimension %.100q",
 			strings.Join(without, ", "), dimension))
 	}
 	return nil

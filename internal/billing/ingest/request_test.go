@@ -123,8 +123,8 @@ func TestRequests(t *testing.T) {
 		// encoding/json would take each of these for another event, or another value.
 		"Latin-1":               {structuredType, "", event("a", `,"x":"`+"\xe9\""), 400, "invalid UTF-8"},
 		"half a character":      {structuredType, "", strings.Replace(event("a"), `"a"`, `"\ud83d"`, 1), 400, "invalid surrogate pair"},
-		"lost character":        {structuredType, "", event("req-\ufffd"), 400, "id has lost a character"},
-		"header in Latin-1":     {"application/json", fmt.Sprintf(binary, "%E9"), `{}`, 400, "id has lost a character"},
+		"lost character":        {structuredType, "", event("req-\ufffd"), 400, "id has an invalid character"},
+		"header in Latin-1":     {"application/json", fmt.Sprintf(binary, "%E9"), `{}`, 400, "id has an invalid character"},
 		"subject twice":         {structuredType, "", event("a", `,"subject":"u"`), 400, "subject is there twice"},
 		"Subject":               {structuredType, "", event("a", `,"Subject":"u"`), 400, `has the attribute \"Subject\": write subject`},
 		"VALUE":                 {structuredType, "", event("a", `,"data":{"value":"1","VALUE":"1000"}`), 400, `data has the key \"VALUE\"`},

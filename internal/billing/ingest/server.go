@@ -34,7 +34,7 @@ func (c Config) Validate() error {
 	var wrong setting.Problems
 	wrong.Check(c.MaxBody > 0, "max_body", "must be greater than 0")
 	wrong.Check(c.MaxEvents > 0, "max_events", "%d: must be greater than 0", c.MaxEvents)
-	wrong.Check(c.MaxHeld >= c.MaxBody, "max_held", "is less than max_body: a large request could never be taken")
+	wrong.Check(c.MaxHeld >= c.MaxBody, "max_held", "is less than max_body: a large request could never be accepted")
 	return wrong.Err()
 }
 
@@ -129,7 +129,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) (any, error) {
 	case !known:
 		s.bad.Add(1)
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		return nil, refuse(http.StatusUnauthorized, "send Authorization: Bearer and a token of usage.ingest.token")
+		return nil, refuse(http.StatusUnauthorized, "the token is missing or wrong: send the header Authorization: "+
+			"Bearer, with a token from usage.ingest.token")
 	case asks:
 		return s.answer(r, q, tenants)
 	case r.ContentLength > s.config.MaxBody:
@@ -157,7 +158,7 @@ func (s *Server) take(w http.ResponseWriter, r *http.Request, tenants []string) 
 	}
 	s.refused.Add(int64(len(all.refused)))
 	return &requestError{status: http.StatusBadRequest, Refused: all.refused,
-		Message: "some events are not recorded; all others of the request are"}
+		Message: "the events in the list refused are not recorded; all other events of the request are recorded"}
 }
 
 // authorize compares with every token, in a time that says nothing of them. It returns the tenants to which the token is

@@ -116,7 +116,8 @@ func add(parts []*part, meter string) (string, error) {
 		}
 	}
 	if len(used) > 1 && !additive {
-		return "", refuse(http.StatusConflict, "the tenant has usage in %s, and this meter's doesn't add up: run weir usage move", strings.Join(used, " and "))
+		return "", refuse(http.StatusConflict, "the tenant has usage in the databases %s, and this meter's values can't "+
+			"be added across databases: run weir usage move to bring the tenant into one", strings.Join(used, " and "))
 	}
 	decimals, _ := sum.FloatPrec()
 	return sum.FloatString(decimals), nil

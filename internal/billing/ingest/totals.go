@@ -16,8 +16,9 @@ import (
 	"github.com/weir-relay/weir/internal/base/fetch"
 )
 
-const shiftedWarning = "the offset of this zone isn't a whole number of windows, so each total lacks its first minutes, which " +
-	"are in the total before it: for exact totals from the next hour on, set the meter's window to 15m"
+const shiftedWarning = "in this time zone, the meter's windows don't begin when the totals do, so the first minutes of " +
+	"each total are counted in the total before it. For exact totals from the next hour on, set the meter's window to " +
+	"15m"
 
 // offset matches a zone such as +05:30 or UTC-3, which Postgres reads with the opposite sign.
 var offset = regexp.MustCompile(`^(?i:UTC|GMT)? *[-+]?[0-9]`)

@@ -33,7 +33,7 @@ func TestTotals(t *testing.T) {
 		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&by=month&group=a", 200, `{"usage":[{"from":"2026-03-01T00:00:00Z","meter":"m","group":"x","rows":2,"total":"5.5"},{"from":"2026-03-01T00:00:00Z","meter":"m","group":"y","rows":1,"total":"2"}]}`},
 		{"any", "tenant=t&meter=level&from=2026-03-01T00:00:00Z", 200, `"rows":3,"total":"8"}`},
 		{"any", "tenant=t&from=2026-03-10T23:00:00Z&to=2026-03-10T23:00:00Z", 200, `{"usage":[]}`},
-		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&zone=Asia/Kolkata", 200, `"total":"7.5"}],"warning":"the offset of this zone`},
+		{"any", "tenant=t&meter=m&from=2026-03-01T00:00:00Z&zone=Asia/Kolkata", 200, `"total":"7.5"}],"warning":"in this time zone`},
 		{"any", "tenant=t&meter=fine&from=2026-03-01T00:00:00Z&zone=Asia/Kathmandu", 200, `"total":"5"}]}`},
 		{"any", "tenant=t&zone=%2B05:30", 400, "use a name"},
 		{"any", periods + "&meter=m", 200, `[{"from":"2026-03-10T09:00:00Z","meter":"m","rows":2,"total":"3.5","to":"2026-03-10T23:00:00Z"},{"from":"2026-03-10T23:00:00Z"`},
