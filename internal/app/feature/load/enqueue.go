@@ -28,8 +28,9 @@ value is always a string, so that numbers keep all their digits.
 
 The first seven keys identify an item. You can enqueue the same file again, after a crash or by
 mistake: items that already exist don't change. An invalid line is reported with its number, and
-the other lines are still enqueued. A payload that is malformed for Stripe is invalid too. Keys
-and dates that a billing provider won't get are named first.
+the other lines are still enqueued. A payload that is malformed for Stripe is invalid too. Before
+it enqueues anything, weir warns of payload keys that are never sent to a billing provider, and of
+timestamps that the provider won't accept.
 
 To send existing items somewhere else, you can also enqueue the output of weir list --json.`,
 		Example: `  weir enqueue usage.ndjson

@@ -26,13 +26,13 @@ Keys and columns are tenant_key, meter, value, at, dimensions, key, event_id and
 a column such as dimensions.region makes the key region of the dimensions. Each event needs its
 time, at.
 
-If the lines are totals, make one for each hour if you can. weir can't divide a day's total, so
-it refuses that of the day on which a customer subscribes.
+If the lines are totals, export one for each hour if you can. weir can't split a day's total, so
+it refuses the total for the day on which a customer subscribes.
 
 Running the same file again, after a crash or by mistake, changes nothing. An event is recognised
 by its source and event_id, or if it has no event_id, by its content and the file's name. So give
-each file a name of its own, and keep it when you add, remove or correct lines. A file whose lines
-are recorded under another name is refused.
+each file a name of its own, and keep that name when you add, remove or correct lines. weir refuses
+a file whose lines it has already recorded under another name.
 
 If you download an export again and its numbers have changed, add --restate. weir then records
 the differences, and takes back the lines that are gone.`,
@@ -53,15 +53,20 @@ the differences, and takes back the lines that are gone.`,
 	o.flags(c, wording{things: "events", done: "recorded", kept: "recorded", other: "other content"})
 	c.StringVar(&o.Tenant, "tenant", "", "`tenant_key` of all lines")
 	c.StringArrayVar(&o.Meters, "meter", nil,
-		"meter of all lines, as `NAME`; or NAME=COLUMN with its value, or NAME=1 to count; these two are repeatable")
+		"`NAME` of the meter of all lines. Or NAME=COLUMN to bill that column's value, or NAME=1 to count lines; repeat "+
+			"these two for several meters")
 	c.StringArrayVar(&o.Where, "where", nil,
-		"take only lines with `COLUMN=VALUE` or COLUMN!=VALUE; begin with METER: for one meter; repeatable")
+		"take only lines with `COLUMN=VALUE` or COLUMN!=VALUE; write METER:COLUMN=VALUE to filter for one meter only; "+
+			"repeatable")
 	c.BoolVar(&o.IgnoreOthers, "ignore-others", false, "leave out all unknown columns")
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
-	c.BoolVar(&target.Append, "append", false, "confirm that lines which aren't recorded are new, although recorded ones are missing or equal")
+	c.BoolVar(&target.Append, "append", false, "confirm that the file's unrecognised lines are new events, although the "+
+		"file lacks earlier lines or they equal recorded events")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
-	c.BoolVar(&target.WholeDays, "whole-days", false, "count a day's total at its time, also on the day on which its customer subscribes or changes")
-	c.BoolVar(&target.Restate, "restate", false, "the file replaces the earlier ones of its name: record only the differences")
+	c.BoolVar(&target.WholeDays, "whole-days", false, "bill each day's total at the time that its line has, even if the "+
+		"customer subscribed or changed during that day")
+	c.BoolVar(&target.Restate, "restate", false, "the file replaces earlier imports of the same name: record only the "+
+		"differences")
 	c.InstantVar(&target.RestateFrom, "restate-from", "like --restate, but only for usage from this `time` on")
 	return c
 }

@@ -73,7 +73,7 @@ func (o loading) summary(w kit.Text, s bulk.Summary, compared bool) {
 	if compared {
 		w.Say("Without --dry-run: %s", result)
 	} else {
-		w.Say("Without a database, each line was only checked by itself.")
+		w.Say("Without a database, weir only checked that each line is valid, not whether it was loaded before.")
 	}
 }
 

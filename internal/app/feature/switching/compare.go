@@ -21,11 +21,12 @@ func compareCommand() *kit.Command {
 		Use:   "compare",
 		Short: "Compare weir's count with what another job has reported",
 		Long: `Compare meters that are in shadow mode or have cutovers with the provider's sums, for each
-customer and hour. Where another job bills, the sum should equal weir's count. Where weir has
-taken over, the provider must have no more than weir has sent.
+customer and hour. For hours that your old job reports, the provider's sum should equal weir's count.
+For hours after weir has taken over, the provider must have no more than weir has sent.
 
-It covers the last 100 hours of all databases, and changes nothing. Each request covers 100 hours
-of a customer on a meter, the busiest first. The exit status is 3 if an hour differs.`,
+It covers the last 100 hours of all databases, and changes nothing. Each request to the provider
+covers 100 hours of one customer and meter. The busiest customers are compared first. The exit
+status is 3 if an hour differs.`,
 		Example: `  weir usage compare
   weir usage compare --customer cus_42 --from 2026-03-01T00:00:00Z --json`,
 		On: kit.AllDatabases,
@@ -40,14 +41,15 @@ of a customer on a meter, the busiest first. The exit status is 3 if an hour dif
 	c.StringVar(&lane, "lane", "", "only this `lane` (default: all whose provider has sums)")
 	c.StringVar(&q.Customer, "customer", "", "only this `customer` of the provider")
 	c.StringVar(&q.Meter, "meter", "", "only the provider's meter with this `event_name`")
-	c.HoursVar(&q, "hours from this `time` on, also those before shadow mode began")
+	c.HoursVar(&q, "compare the hours from this `time` on, even those before shadow mode began")
 	return c
 }
 
 // PrintReporters prints the result of weir usage compare, and returns the number of hours that differ.
 func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 	if len(found.Lanes) == 0 {
-		w.Say("Nothing was compared: no such customer is on a meter that is in shadow mode or has a cutover, in a lane whose provider has sums.")
+		w.Say("Nothing was compared: weir found no matching customer with usage on a meter that is in shadow mode or " +
+			"has a cutover. Only lanes whose provider reports sums can be compared.")
 	}
 	for _, l := range found.Lanes {
 		t := w.Table("CUSTOMER", "METER", "HOUR", "WEIR", "PROVIDER", "DIFFERENCE")
@@ -70,13 +72,15 @@ func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 			hours, watched, differ, doubled = hours+s.Shadowed, watched+s.Watched, differ+len(s.Differ), doubled+len(s.Doubled)
 			switch name := s.Customer + " on " + s.Meter; {
 			case s.Why == reconcile.ByPeriod:
-				if note := s.Meter + " is billed by the period, so in shadow mode only its invoices can be compared"; !slices.Contains(notes, note) {
+				if note := s.Meter + " is billed once for each billing period, not by the hour, so in shadow mode only " +
+					"its invoices can be compared"; !slices.Contains(notes, note) {
 					notes = append(notes, note)
 				}
 			case s.Why != "":
 				notes = append(notes, name+" is not compared: "+s.Why)
 			case len(s.Differ) > 0 && s.Weir.Equal(s.Provider):
-				notes = append(notes, fmt.Sprintf("%s has %s on both sides: the other job stamps usage with other times", name, s.Weir))
+				notes = append(notes, fmt.Sprintf("%s has the same total of %s in weir and at the provider, so the "+
+					"other job only dates the usage in other hours", name, s.Weir))
 			case len(s.Differ) > 1:
 				notes = append(notes, fmt.Sprintf("%s has %s in weir, and %s at the provider", name, s.Weir, s.Provider))
 			}
@@ -92,7 +96,8 @@ func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 		}
 		w.Say("")
 		if l.Skipped > 0 {
-			w.Say("NOT LOOKED AT: %d of %d pairs of customer and meter. Raise --max-requests, or add --customer.", l.Skipped, l.Skipped+len(l.Series))
+			w.Say("NOT COMPARED: %d of %d pairs of customer and meter. Raise --max-requests, or add --customer.",
+				l.Skipped, l.Skipped+len(l.Series))
 		}
 	}
 	if len(found.Late) > 0 {
@@ -103,7 +108,8 @@ func PrintReporters(w kit.Text, found *Reporters) (findings int) {
 		}
 		t.Print()
 		if found.LateWindows > int64(len(found.Late)) {
-			w.Say("These are the latest of %d windows. All have late_at in weir.windows.", found.LateWindows)
+			w.Say("These are the latest of %d windows. To find all, select the rows of weir.windows whose late_at is "+
+				"set.", found.LateWindows)
 		}
 	}
 	return findings
@@ -126,7 +132,7 @@ type LaneReporters struct {
 // compare compares the meters that have cutovers with the provider's sums, in one lane or in all.
 func compare(ctx context.Context, db *admin.Database, lane string, q reconcile.Query) (*Reporters, error) {
 	if lane != "" && !db.Settings.Bills(lane) {
-		return nil, action.Inputf("there is no lane %s whose provider has sums: weir config show lists the lanes", lane)
+		return nil, action.Inputf("there is no lane %s whose provider reports sums: weir config show lists the lanes", lane)
 	}
 	found := &Reporters{Lanes: []LaneReporters{}, Late: []cutover.Overdue{}}
 	for _, name := range db.BillingLanes(lane) {

@@ -26,13 +26,15 @@ func cutoverCommand() *kit.Command {
 	var o options
 	c := &kit.Command{
 		Use:   "cutover [METER...]",
-		Short: "Say who bills a meter from an hour on: weir, the old job, or another lane",
-		Long: `Say who bills a meter's usage from a full hour on. The time of the usage decides, not when it
-arrives. For max and unique, a cutover holds from each tenant's next billing period.
+		Short: "Choose who bills a meter from a given hour: weir, your old job, or another lane",
+		Long: `Choose who bills a meter's usage from a full hour on: weir, your old reporting job, or another
+lane. What counts is when the usage happened, not when it arrives. For max and unique meters, a
+cutover takes effect with each tenant's next billing period.
 
-Without --at, this shows who bills what. With --at, weir bills from then on; with --back too,
-weir only counts from then on. A cutover replaces those that were planned for its time or later.
-It is made in all databases. If it is interrupted, repeat it.
+Without --at, the command shows who bills what. With --at, weir bills from that hour on. With --at
+and --back, weir stops billing at that hour, and only counts. A cutover replaces any that were
+planned for the same hour or later. It is made in all databases. If the command is interrupted,
+repeat it.
 
 To move a meter to another provider, add that lane to the settings, and restart the relays. If
 its customers have other ids, insert them:
@@ -42,8 +44,9 @@ its customers have other ids, insert them:
 
 --copy-to lets you try the new provider, and --to moves the meter and ends the copies. Afterwards,
 set the meter's lane, event and customers in the settings, so that weir learns billing periods
-from the new provider. Once this command has changed a meter, the setting lane alone moves nothing.
-Move a meter of last for each tenant at its renewal, or both providers bill that period.
+from the new provider. Once a meter has had a cutover, changing only its setting lane doesn't
+move it. If the meter's aggregate is last, move each tenant at its renewal. Otherwise both
+providers bill that period.
 
 The preview shows the result and prints a token. --yes --token --reason makes the cutover.`,
 		Example: `  weir usage cutover tokens --at 2026-03-01T14:00:00Z
@@ -57,7 +60,7 @@ The preview shows the result and prints a token. --yes --token --reason makes th
 		On:      kit.AllDatabases,
 		Run:     o.run,
 	}
-	c.StringVar(&o.at, "at", "", "full hour from which it holds, as a `time` such as 2026-03-01T14:00:00Z")
+	c.StringVar(&o.at, "at", "", "full hour at which the cutover takes effect, as a `time` such as 2026-03-01T14:00:00Z")
 	c.StringArrayVar(&o.Tenants, "tenant", nil, "only this `tenant_key`; repeatable (default: all tenants)")
 	c.BoolVar(&o.Back, "back", false, "stop billing: another job reports from then on")
 	c.StringVar(&o.Lane, "to", "", "`lane` that bills from then on (default: the meter's)")
@@ -66,7 +69,7 @@ The preview shows the result and prints a token. --yes --token --reason makes th
 	c.StringVar(&o.CopyLane, "copy-to", "", "second `lane` that gets each item too")
 	c.StringVar(&o.CopyEvent, "copy-event", "", "`name` of the provider's meter in the second lane (default: the meter's own name)")
 	c.BoolVar(&o.noInvoice, "copy-does-not-invoice", false, "confirm that nobody gets an invoice from the second lane")
-	c.BoolVar(&o.spread, "spread", false, "change nothing, but give the newest cutovers to the databases that lack them")
+	c.BoolVar(&o.spread, "spread", false, "make no new cutover, but copy the newest ones to the databases that lack them")
 	c.BoolVar(&o.MayBillTwice, "may-bill-twice", false, "accept the risks that the preview names, such as a time in the past")
 	return c
 }
@@ -76,13 +79,14 @@ func (o *options) check(a *kit.App) (err error) {
 	routed := cmp.Or(o.Lane, o.Event, o.Customers, o.CopyLane, o.CopyEvent) != ""
 	switch {
 	case o.at == "" && (routed || o.Back || len(o.Tenants) > 0 || a.Action.Yes && !o.spread):
-		return action.Inputf("name the hour from which it holds: add --at")
+		return action.Inputf("name the hour at which the cutover takes effect: add --at")
 	case o.at != "" && o.spread:
-		return action.Inputf("--spread changes no cutover: leave out --at, or --spread")
+		return action.Inputf("--spread only copies existing cutovers, so it takes no --at: leave one of the two out")
 	case o.at != "" && len(o.Meters) == 0:
 		return action.Inputf("name the meters that the cutover is for")
 	case o.Back && routed:
-		return action.Inputf("after --back no lane gets the usage: leave out the flags for lanes")
+		return action.Inputf("after --back, no lane gets the usage: leave out --to, --event, --customers, --copy-to and " +
+			"--copy-event")
 	case slices.Contains(o.Tenants, ""):
 		return action.Inputf("--tenant is empty: name a tenant_key, or leave the flag out for all tenants")
 	case !slices.Contains([]string{"", "tenant", "table"}, o.Customers):
@@ -90,7 +94,8 @@ func (o *options) check(a *kit.App) (err error) {
 	case o.CopyLane == "" && o.CopyEvent != "":
 		return action.Inputf("--copy-event needs --copy-to")
 	case o.CopyLane != "" && !o.noInvoice:
-		return action.Inputf("customers pay twice if the second lane invoices too: make sure that it doesn't, and add --copy-does-not-invoice")
+		return action.Inputf("customers would pay twice if the lane of --copy-to sent invoices too: make sure that it " +
+			"doesn't, and add --copy-does-not-invoice")
 	}
 	if o.at != "" {
 		if o.At, err = time.Parse(time.RFC3339, o.at); err != nil || o.At.IsZero() {
@@ -108,7 +113,8 @@ func showCutovers(ctx context.Context, a *kit.App) error {
 	w := a.Result(all)
 	printSchedules(w, all.Schedules)
 	for _, c := range all.Changes {
-		w.Say("Database %s has other cutovers for %s: run weir usage cutover --spread.", c.Database, c.Meter)
+		w.Say("Database %s lacks the newest cutovers of %s. To copy them there, run weir usage cutover --spread.",
+			c.Database, c.Meter)
 	}
 	return kit.Findings(len(all.Changes))
 }
@@ -131,7 +137,7 @@ func printSchedules(w kit.Text, schedules []cutover.Schedule) {
 		for _, c := range s.Cutovers {
 			from, by := "the start", "another job; weir only counts"
 			if !c.At.IsZero() {
-				from = c.At.Format(time.RFC3339)
+				from = units.Time(c.At)
 			}
 			if c.Route != nil {
 				by = lane(c.Route)
@@ -144,7 +150,8 @@ func printSchedules(w kit.Text, schedules []cutover.Schedule) {
 	}
 	t.PrintOr("No meter is in shadow mode or has a cutover.")
 	for _, meter := range periodic {
-		w.Say("%s is billed once a period: whoever has the start of a tenant's period must report all of it.", meter)
+		w.Say("%s is billed once for each billing period. So whoever reports the meter at the start of a tenant's "+
+			"period must report that whole period.", meter)
 	}
 }
 
@@ -166,7 +173,7 @@ func (o *options) run(ctx context.Context, a *kit.App) error {
 	}
 	switch {
 	case len(c.Changes) == 0:
-		w.Say("That holds already. There is nothing to do.")
+		w.Say("That cutover is already in place. There is nothing to do.")
 	case c.Done:
 		w.Say("The cutover is made. Any other job on the same meter must report only the usage for which weir.bills() is false.")
 	default:

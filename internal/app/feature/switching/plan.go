@@ -184,9 +184,9 @@ func (r request) refuse(changes []Change) error {
 	case len(risks) == 0 || r.MayBillTwice:
 		return nil
 	case slices.ContainsFunc(changes, func(c Change) bool { return len(c.Divided) > 0 }):
-		return fmt.Errorf("%s. Or accept that with --may-bill-twice", strings.Join(risks, "; "))
+		return fmt.Errorf("%s. Or accept the double billing with --may-bill-twice", strings.Join(risks, "; "))
 	}
-	return fmt.Errorf("%s. Choose an hour that is still to come, or accept that with --may-bill-twice", risks[0])
+	return fmt.Errorf("%s. Choose an hour that is still to come, or accept the double billing with --may-bill-twice", risks[0])
 }
 
 func risksOf(changes []Change) []string {
@@ -200,13 +200,16 @@ func risksOf(changes []Change) []string {
 			all = append(all, fmt.Sprintf("the cutover of %s is in the past: whatever another job has reported for the time since then is billed twice", of))
 		}
 		if c.SentUntil != nil {
-			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: whatever else is reported for that time is billed twice", of, units.Time(*c.SentUntil)))
+			all = append(all, fmt.Sprintf("weir has sent usage of %s up to %s: any usage that another job or lane "+
+				"reports for that time is billed twice", of, units.Time(*c.SentUntil)))
 		}
 		if len(c.Divided) > 0 {
 			first := c.Divided[0]
-			all = append(all, fmt.Sprintf("%s moves within the billing period of %s, so both providers bill its level for that period. "+
-				"Move each tenant at the last full hour up to its renewal, first with --tenant %s --at %s, and let its new contract begin then",
-				of, units.Plural(len(c.Divided), "tenant"), sanitize.Argument(first.TenantKey), first.Ends.UTC().Truncate(time.Hour).Format(time.RFC3339)))
+			all = append(all, fmt.Sprintf("%s would move in the middle of the billing period of %s, so both providers "+
+				"would bill the level for that period. Instead, move each tenant at the last full hour at or before its "+
+				"renewal, and let its new contract begin then. For the first tenant, use --tenant %s --at %s",
+				of, units.Plural(len(c.Divided), "tenant"), sanitize.Argument(first.TenantKey),
+				units.Time(first.Ends.Truncate(time.Hour))))
 		}
 	}
 	return all
@@ -243,7 +246,8 @@ func reschedule(ctx context.Context, db *admin.Database, s cutover.Schedule, r r
 	}
 	c := cutover.Cutover{At: r.At.UTC(), DecidedAt: now}
 	if hour := c.At.Truncate(time.Hour); !hour.Equal(c.At) {
-		return s, action.Inputf("a cutover is at a full hour of UTC, since the provider's sums can't divide one: choose %s", hour.Add(time.Hour).Format(time.RFC3339))
+		return s, action.Inputf("a cutover must be at a full hour of UTC, since the provider's sums are for whole "+
+			"hours: choose %s", units.Time(hour.Add(time.Hour)))
 	}
 	if !r.Back {
 		if c.Route, err = routeTo(db, s, cmp.Or(r.Lane, s.Own.Lane), r.Event, r.Customers); err != nil {
@@ -252,7 +256,7 @@ func reschedule(ctx context.Context, db *admin.Database, s cutover.Schedule, r r
 	}
 	if r.CopyLane != "" {
 		if c.Route == nil || r.CopyLane == c.Route.Lane {
-			return s, action.Inputf("--copy-to needs another lane that bills")
+			return s, action.Inputf("--copy-to must name a different lane from the one that bills the meter")
 		}
 		if c.Copy, err = routeTo(db, s, r.CopyLane, r.CopyEvent, ""); err != nil {
 			return s, err
@@ -274,7 +278,8 @@ func wholeSums(ctx context.Context, db *admin.Database, s cutover.Schedule, r re
 	}
 	for other := range sorted.Map(meters) {
 		if target(other) == target(s.Meter) && !slices.Contains(r.Meters, other) {
-			return fmt.Errorf("the meters %s and %s are one meter at the provider: name both", s.Meter, other)
+			return fmt.Errorf("the meters %s and %s are sent to the same meter at the provider, so they need the same "+
+				"cutover: name both", s.Meter, other)
 		}
 	}
 	for _, d := range db.All {
@@ -286,7 +291,7 @@ func wholeSums(ctx context.Context, db *admin.Database, s cutover.Schedule, r re
 			return d.Wrap(err)
 		}
 		if len(others) > 0 {
-			return action.Inputf("a customer's tenants change together: add --tenant for %s", config.Some(others))
+			return action.Inputf("all tenants of one customer need the same cutover: add --tenant for %s", config.Some(others))
 		}
 	}
 	return nil
@@ -300,7 +305,8 @@ func routeTo(db *admin.Database, s cutover.Schedule, lane, event, customers stri
 	}
 	if lane == s.Own.Lane {
 		if event != "" || customers != "" {
-			return nil, action.Inputf("for the meter's own lane, usage.meters has the event and the customers: leave those flags out")
+			return nil, action.Inputf("--event and --customers are only for another lane: leave them out. For the " +
+				"meter's own lane, set them in usage.meters")
 		}
 		return &s.Own, nil
 	}
@@ -328,7 +334,8 @@ func routeTo(db *admin.Database, s cutover.Schedule, lane, event, customers stri
 		return nil, err
 	}
 	if scoped, ok := e.(exporter.Scoped); ok && cmp.Or(scoped.Scope().Mode, s.Mode) != s.Mode {
-		return nil, fmt.Errorf("%s is billed in %s mode, but lane %s sends in %s mode: change its key, or run weir usage mode", s.Meter, s.Mode, lane, scoped.Scope().Mode)
+		return nil, fmt.Errorf("%s is billed in %s mode, but lane %s sends in %s mode: change the lane's API key, or "+
+			"run weir usage mode", s.Meter, s.Mode, lane, scoped.Scope().Mode)
 	}
 	return &route, nil
 }
@@ -366,7 +373,8 @@ func strangers(ctx context.Context, db *admin.Database, tenants []string) (warni
 		}
 	}
 	if len(tenants) > 0 {
-		warnings = append(warnings, fmt.Sprintf("weir has counted no usage of %s, and has no customer or edge for that key: check --tenant", config.Some(tenants)))
+		warnings = append(warnings, fmt.Sprintf("weir has counted no usage of %s, and knows no customer or billing "+
+			"period under that name: check --tenant", config.Some(tenants)))
 	}
 	return warnings, nil
 }

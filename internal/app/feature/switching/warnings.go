@@ -29,7 +29,7 @@ func doubts(ctx context.Context, db *admin.Database, was, next cutover.Schedule,
 		}
 		found, err := misfits(ctx, db, was, route)
 		if err != nil {
-			found = append(found, fmt.Sprintf("weir can't check whether it bills %s rightly: %v", was.Meter, err))
+			found = append(found, fmt.Sprintf("weir can't check whether this lane would bill %s correctly: %v", was.Meter, err))
 		}
 		for _, text := range found {
 			warnings = append(warnings, "lane "+route.Lane+": "+text)
@@ -51,7 +51,7 @@ func wayBack(s cutover.Schedule) []string {
 	case former != "":
 		return []string{fmt.Sprintf("%s. To undo the move to lane %s, use --to %s instead", stops, latest, former)}
 	case !slices.ContainsFunc(s.Cutovers, func(c cutover.Cutover) bool { return c.Route == nil }):
-		return []string{stops + ", and the meter has never had such a job"}
+		return []string{stops + ", and weir knows of no other job that has ever reported this meter"}
 	}
 	return nil
 }

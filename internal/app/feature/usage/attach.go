@@ -25,18 +25,20 @@ func attachCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "attach TABLE",
 		Short: "Count the new rows of a table of your own",
-		Long: `Count the new rows of a table of your own as usage, or those of a view. It prints the SQL that does
-it: keep it among your migrations, or run it with --apply. For a new table, prefer weir init and
-usage.tables, which also bill changed rows.
+		Long: `Count the new rows of one of your tables or views as usage. The command prints the SQL that sets this
+up. Add that SQL to your migrations, or run it with --apply. For a new table, prefer weir init
+and usage.tables, which also bill changed rows.
 
-The table gets a column weir_xact, whose default is the transaction that writes the row, an index on
-it, and triggers that record the rows that weir would miss. The view weir.source_NAME says what a row
-means: --map gives the SQL of each column of weir.usage that your table lacks. Rows that are there
-already count only with --since. If your application completes its rows later, use --final.
-If their time is a timestamp without a zone, --time-zone says which one it has.
+The table gets a column weir_xact, which holds the id of the transaction that wrote the row, and an
+index on that column. It also gets triggers that record any rows that weir would otherwise miss.
+
+weir reads the table through the view weir.source_NAME, which has the columns of weir.usage. For
+each of those columns that your table lacks, give an SQL expression with --map. Existing rows count
+only with --since. If your application inserts a row first and completes it later, use --final. If
+a row's time is a timestamp without a zone, name the zone with --time-zone.
 
 --meter counts several meters from one row, and --where only some rows. To add a meter later, repeat
-the command with one more --meter. It counts the rows from then on, and the others go on as they are.
+the command with one more --meter. The new meter counts rows from then on. The other meters don't change.
 
 A subscriber of logical replication stops if it lacks the new column. So for a published table, the
 command names the publication and the fix, and changes nothing until you add --allow-published.
@@ -44,8 +46,8 @@ command names the publication and the fix, and changes nothing until you add --a
 If the table is attached already, the command restores what is missing: the view, its grants, the
 index or the triggers. It also points the view at a table that has replaced the attached one.
 
-No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If it
-fails, the same command goes on from there.`,
+No statement holds up your application for more than 2 seconds; --apply tries again for a minute. If the
+command fails, run it again: it continues where it stopped.`,
 		Example: `  weir usage attach public.requests --name api_requests --map tenant_key=account --map at=created_at
   weir usage attach public.calls --map tenant_key=account --map at=ended_at --map dimensions.region=region \
     --meter seconds --meter 'gigabytes=bytes / 1e9' --where 'NOT internal' --apply`,
@@ -86,20 +88,23 @@ fails, the same command goes on from there.`,
 			if err != nil {
 				return err
 			}
-			return followPlan(ctx, a, p, apply, "New rows of %s count. weir usage status shows them as %s.")
+			return followPlan(ctx, a, p, apply, "New rows of %s are now counted as usage. weir usage status shows them as %s.")
 		},
 	}
-	c.StringVar(&o.Source, "name", "", "`name` of the source, and of its meter if no column has that (default: the table's name)")
+	c.StringVar(&o.Source, "name", "", "`name` of the source, and of its meter unless a column names the meter "+
+		"(default: the table's name)")
 	c.StringArrayVar(&columns, "map", nil, "`column=SQL` for a column of weir.usage, such as value=tokens or dimensions.model=model; repeatable")
 	c.StringArrayVar(&meters, "meter", nil,
-		"`name=SQL` of a meter and its value, or a column's name for both; NULL is no usage; repeatable")
+		"`name=SQL` for a meter and its value, or just a column's name to use it for both; a NULL value bills nothing; "+
+			"repeatable")
 	c.StringVar(&o.Where, "where", "", "count only the rows that meet this `condition`, such as 'status < 400'")
 	c.StringVar(&o.Final, "final", "", "count a row when this `condition` first holds, such as 'ended_at IS NOT NULL' (default: when it is inserted)")
 	c.BoolVar(&o.NoTriggers, "no-triggers", false, "add no triggers; rows that are copied, changed or deleted early then go unnoticed")
 	c.StringVar(&o.TimeZone, "time-zone", "",
 		"`zone` of a timestamp that has none, such as America/Los_Angeles; needed unless its default names UTC")
 	c.BoolVar(&o.AllowPublished, "allow-published", false,
-		"add the column to a published table; its subscribers have it, or accept new columns")
+		"add the column although the table is published; first make sure that its subscribers have the column, or "+
+			"accept new ones")
 	c.StringVar(&since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01T00:00:00Z")
 	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c
@@ -111,10 +116,10 @@ func detachCommand() *kit.Command {
 		Use:   "detach NAME",
 		Short: "Stop counting the rows of a table of your own",
 		Long: `Stop counting the rows of a table that is attached or followed, and remove what weir has added to it.
-It prints the SQL that does it, or runs it with --apply, which also removes its entry of usage.tables.
+The command prints the SQL for that. --apply runs the SQL, and removes the table from usage.tables.
 
-What is counted is still billed. Relays have to count the last rows of an attached table first;
---apply waits a minute for them.`,
+Usage that is already counted is still billed. Relays have to count the last rows of an attached
+table first, and --apply waits up to a minute for that.`,
 		Example: `  weir usage detach api_requests --apply`,
 		Args:    cobra.ExactArgs(1),
 		Run: func(ctx context.Context, a *kit.App) error {
@@ -129,12 +134,13 @@ What is counted is still billed. Relays have to count the last rows of an attach
 			if apply && propose.RemoveTable(a.Settings.File(), p.Source) == nil {
 				a.Stderr.Say("Removed usage.tables.%s from %s.", p.Source, a.Settings.File())
 			} else {
-				a.Stderr.Say("Also remove usage.tables.%s from the settings, or weir migrate up brings it back.", p.Source)
+				a.Stderr.Say("Also remove usage.tables.%s from the settings, or weir migrate up follows the table again.", p.Source)
 			}
 			return nil
 		},
 	}
-	c.BoolVar(&loseUncounted, "lose-uncounted", false, "detach it even if some rows were never counted, and never will be")
+	c.BoolVar(&loseUncounted, "lose-uncounted", false, "detach the table even if some rows aren't counted yet; those "+
+		"rows are never billed")
 	c.BoolVar(&apply, "apply", false, "run the SQL instead of printing it")
 	return c
 }
@@ -143,7 +149,7 @@ What is counted is still billed. Relays have to count the last rows of an attach
 func followPlan(ctx context.Context, a *kit.App, p *attach.Plan, apply bool, done string) error {
 	if apply {
 		if len(p.Lacks) > 0 {
-			return action.Inputf("this role can't do it: %s", strings.Join(p.Lacks, ", "))
+			return action.Inputf("this database role can't run the SQL: %s", strings.Join(p.Lacks, ", "))
 		}
 		// An index is built outside a transaction, and takes as long as it takes.
 		url := a.Settings.Database.URL

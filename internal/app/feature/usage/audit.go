@@ -26,7 +26,8 @@ the provider has accepted. The audit reads all raw usage. Without --compare it w
 The exit code is 3 if a table differs from its usage, or if rows are missing from the windows or
 were counted twice. To compare with the provider's own sums, run weir reconcile.`,
 	}
-	compare := c.Bool("compare", false, "compare the tables now, as a relay does: take back repeats, and list differences as unbilled")
+	compare := c.Bool("compare", false, "compare the tables now, as a relay does: take back usage that was billed "+
+		"twice, and list other differences as unbilled usage")
 	c.Run = func(ctx context.Context, a *kit.App) error {
 		if *compare {
 			comparer := follow.Comparer{DB: a.DB.Pool, Config: a.DB.Settings.Usage.Comparison}
@@ -107,14 +108,17 @@ func (a doubtedAudit) verdict() string {
 	verdict := "agrees"
 	switch {
 	case a.Misweighed > 0:
-		verdict = fmt.Sprintf("DRIFT: the windows of %d series differ from level × time; see Audit in docs/billing/levels.md", a.Misweighed)
+		verdict = fmt.Sprintf("DRIFT: the counted totals of %d series differ from their levels × time; see Audit in "+
+			"docs/billing/levels.md", a.Misweighed)
 	case a.Removed() > 0:
 		verdict = fmt.Sprintf("%d counted rows are no longer in the table", a.Removed())
 	case a.Drift():
-		verdict = fmt.Sprintf("DRIFT: %d rows of %s are there, %d of %s are counted", a.Rows, a.Value, a.Counted, a.CountedValue)
+		verdict = fmt.Sprintf("DRIFT: the table has %d rows with a total of %s, but weir has counted %d rows with a "+
+			"total of %s", a.Rows, a.Value, a.Counted, a.CountedValue)
 	}
 	if a.InDoubt > 0 {
-		verdict += fmt.Sprintf("; but IN DOUBT after a failover: %s, from item %d on (weir list --in-doubt)",
+		verdict += fmt.Sprintf("; but after a failover, the destination may have ignored %s as a repeat, from item %d "+
+			"on (weir list --in-doubt)",
 			units.Plural(a.InDoubt, "accepted item"), a.first)
 	}
 	return verdict
@@ -161,11 +165,12 @@ func printComparisons(w kit.Text, tables []follow.Comparison, config follow.Comp
 			w.Say("Deleting a row refunds nothing. If the deleted rows of %s were duplicates, see Corrections in docs/billing/usage.md.", c.Table)
 		}
 		if c.TakenBack != "" {
-			w.Say("%s of %s were billed twice and taken back in the last week: weir usage repeats --table %s", c.TakenBack, c.Meter, c.Source)
+			w.Say("In the last week, %s of %s were billed twice, and weir took the second charge back. To list the "+
+				"rows, run weir usage repeats --table %s", c.TakenBack, c.Meter, c.Source)
 		}
 	}
 	if !config.Enabled {
-		w.Say("Relays compare no table, since usage.comparison.enabled is false. --compare does it once.")
+		w.Say("Relays compare no table, since usage.comparison.enabled is false. To compare them once, add --compare.")
 	}
 	if slices.ContainsFunc(tables, follow.Comparison.Differs) {
 		w.Say("weir doctor says what to do about the differences.")

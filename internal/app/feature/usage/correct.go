@@ -41,7 +41,7 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 				return checkRefund(a, id)
 			}
 			if m.TenantKey == "" || m.Meter == "" {
-				return action.Inputf("to refund an event, add --event. To lower a maximum, name its series with --tenant and --meter")
+				return action.Inputf("to refund an event, add --event. To lower a maximum, add --tenant and --meter")
 			}
 			if m.At, err = time.Parse(time.RFC3339, at); err != nil {
 				return action.Inputf("--at %q: write the time of the wrong row, as in 2026-03-01T14:00:00Z", at)
@@ -51,7 +51,8 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 				return action.Inputf("--to %q: write the highest true value, 0 or more, as in 12.5", to)
 			}
 			if m.Enqueued, ok = plainDecimal(enqueued); !ok || m.Enqueued.IsPositive() {
-				return action.Inputf("--enqueued %q: write the negative value of your own item, as in -990", enqueued)
+				return action.Inputf("--enqueued %q: write the negative value of the correction that you have enqueued "+
+					"yourself, as in -990", enqueued)
 			}
 			return nil
 		},
@@ -80,7 +81,7 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 				return lowered, err
 			})
 			if errors.Is(err, count.ErrNoMaximum) {
-				err = fmt.Errorf("%w: weir usage series shows the series of meters with the aggregate max", err)
+				err = fmt.Errorf("%w: weir usage series shows the maxima that weir has counted", err)
 			}
 			if err != nil {
 				return err
@@ -93,7 +94,8 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 			t.Print()
 			a.Conclude(w, "The maximum is corrected. A relay sends the difference.")
 			if fix.Done && a.Settings.Several() {
-				w.Say("If the tenant has moved in this period, correct it in its other databases too, without --enqueued.")
+				w.Say("If the tenant has moved between databases in this billing period, run this command in its other " +
+					"databases too, without --enqueued.")
 			}
 			return nil
 		},
@@ -104,7 +106,8 @@ The preview shows the correction and prints a token. --yes --token --reason appl
 	c.StringVar(&m.Meter, "meter", "", "`meter` of the wrong row; required for a maximum")
 	c.StringToStringVar(&m.Dimensions, "dimension", nil, "`name=value` of each of the meter's dimensions that the row has; repeatable")
 	c.StringVar(&at, "at", "", "`time` of the wrong row, as in 2026-03-01T14:00:00Z; required for a maximum")
-	c.StringVar(&to, "to", "", "highest true `value` of the row's window so far; required for a maximum")
+	c.StringVar(&to, "to", "", "highest correct `value` so far in the wrong row's window, by default its hour; required "+
+		"for a maximum")
 	c.StringVar(&enqueued, "enqueued", "0", "negative `value` that you have already enqueued as a correction")
 	return c
 }

@@ -17,8 +17,9 @@ func endLevelsCommand() *kit.Command {
 	return &kit.Command{
 		Use:   "end-levels METER",
 		Short: "End all levels of a meter that you have removed",
-		Long: `End all levels of a time_weighted or repeated meter that you have removed from usage.meters. While no
-relay has the meter, weir holds its levels. This ends them where billing stopped, and can't be undone.
+		Long: `End all levels, such as seats or storage, of a meter that you have removed from usage.meters. This is
+for time_weighted meters, and for those with repeat: true. While no relay has the meter, weir keeps its
+levels without billing them. This command ends them at the time when billing stopped. It can't be undone.
 If you add the meter again, only levels that are dated after that end count.
 
 The preview shows the end and prints a token. --yes --token --reason ends the levels.`,
@@ -38,8 +39,8 @@ func endLevels(ctx context.Context, a *kit.App) error {
 		return err
 	}
 	if len(ended.Changes) == 0 {
-		return fmt.Errorf("no levels of %s are held: unless they have ended already, "+
-			"remove the meter from usage.meters, and restart all relays first", meter)
+		return fmt.Errorf("meter %s has no levels that wait to be ended. Either they have ended already, or a relay "+
+			"still has the meter: then remove it from usage.meters, and restart all relays first", meter)
 	}
 	w := a.Result(ended)
 	t := w.Table("METER", "AGGREGATE", "LEVELS END AT")

@@ -51,7 +51,7 @@ func printExplanation(w kit.Text, e report.Explanation) {
 		until = units.Time(*e.To)
 	}
 	t := w.Table()
-	t.Row("item", fmt.Sprintf("%d, of %s", e.Item, e.Value))
+	t.Row("item", fmt.Sprintf("%d, with the value %s", e.Item, e.Value))
 	t.Row("tenant", e.TenantKey)
 	t.Row("meter", strings.TrimSpace(e.Meter+" "+strings.Trim(e.Dimensions, "{}")))
 	t.Row("window", units.Time(e.From)+" to "+until)

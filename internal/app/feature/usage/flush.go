@@ -52,23 +52,25 @@ fails if weir doesn't know the tenant. Without meters, there is nothing to flush
 			case err != nil:
 				return err
 			case !known && held == 0:
-				return fmt.Errorf("nothing was flushed: tenant %q has no usage, no customer and no edge: check its tenant_key with weir usage series", tenant)
+				return fmt.Errorf("nothing was flushed: tenant %q has no usage, no customer and no billing period: "+
+					"check its tenant_key with weir usage series", tenant)
 			}
 			progress, _ := report.ReadProgress(ctx, a.DB) // the role need not read usage
 			for _, s := range progress.Sources {
 				if s.Problem != "" {
-					fmt.Fprintf(a.Screen, "This flush may lack rows of %s: %s.\n", s.Relation(), sanitize.Line(s.Problem))
+					fmt.Fprintf(a.Screen, "This flush may have missed rows of %s: %s.\n", s.Relation(), sanitize.Line(s.Problem))
 				}
 			}
 			w := a.Result(map[string]any{"tenant": tenant, "held": held})
 			switch {
 			case held == 0:
-				w.Say("All usage of %s that was committed before is in the outbox.", tenant)
+				w.Say("All usage of %s that was committed before this command is in the outbox.", tenant)
 			case len(a.Settings.Usage.Tables) > 0:
-				w.Say("%d of the windows or changed rows of %s are held: weir usage status and weir queue say why. "+
-					"All other usage is in the outbox.", held, tenant)
+				w.Say("%d of the windows or changed rows of %s are held, so their usage wasn't enqueued. weir usage "+
+					"status and weir queue say why. All other usage is in the outbox.", held, tenant)
 			default:
-				w.Say("%s of %s held: weir usage status says why. All other usage is in the outbox.", units.Plural(held, "window"), tenant)
+				w.Say("%s of %s held, so that usage wasn't enqueued. weir usage status says why. All other usage is in "+
+					"the outbox.", units.Plural(held, "window"), tenant)
 			}
 			return kit.Findings(held)
 		},

@@ -90,10 +90,10 @@ func setMode(ctx context.Context, a *kit.App) error {
 	for _, m := range meters {
 		t.Row(m.Meter, m.From, mode, m.Windows, m.UncountedRows)
 	}
-	t.PrintOr("No such meter is billed in another mode than %s.", mode)
+	t.PrintOr("There is nothing to change: no selected meter is billed in another mode than %s.", mode)
 	if !a.Action.Done && rows > 0 {
-		w.Say("Uncounted rows are billed in %s mode too. To bill them in the present mode, "+
-			"first let a relay with that mode's key send them.", mode)
+		w.Say("The rows that aren't counted yet will be billed in %s mode too. To bill them in the meter's present mode "+
+			"instead, first let a relay with a key of the present mode send them.", mode)
 	}
 	if len(meters) > 0 {
 		a.Conclude(w, "")

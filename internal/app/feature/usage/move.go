@@ -19,15 +19,15 @@ func moveCommand() *kit.Command {
 	var to string
 	c := &kit.Command{
 		Use:   "move TENANT --database FROM --to LABEL",
-		Short: "Carry a tenant's maxima, keys and levels to another database",
-		Long: `Carry a tenant's meters of max, unique, last and time_weighted to the database that now takes its
-writes, with its edges, customer and remembered event ids. Sums and counts are billed where they
-were counted.
+		Short: "Move a tenant's maxima, unique keys and levels to another database",
+		Long: `Move a tenant's usage to the database that your application now writes the tenant's usage to. This
+moves the usage of max, unique, last and time_weighted meters, and the tenant's billing periods,
+customer and remembered event ids. Sums and counts stay, and are billed where they were counted.
 
-Run it before or after the writes move. Repeat it if it fails, and if rows still arrive in the
-old database: weir holds those as tenant_moved.
+Run the command before or after your application switches databases. Repeat it if it fails. Also
+repeat it if rows still arrive in the old database: weir holds those unbilled, as tenant_moved.
 
-The preview shows what is carried and prints a token. --yes --token --reason moves it.`,
+The preview shows what would move, and prints a token. --yes --token --reason moves it.`,
 		Example: `  weir usage move acme --database eu1 --to eu2`,
 		Args:    cobra.ExactArgs(1),
 		Confirm: action.Signed,
@@ -102,7 +102,7 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 			return err
 		}
 		if err := h.Carry(ctx); err != nil {
-			return fmt.Errorf("%w; the tenant's windows are held: repeat this command", err)
+			return fmt.Errorf("%w; the tenant's usage is held unbilled until you repeat this command", err)
 		}
 		_ = databases.Check(ctx, all, 5*time.Second) // only saves the wait for the comparing relay
 		return nil
@@ -113,11 +113,11 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 	m.Outcome = act.Outcome
 	w := a.Result(m)
 	if m.To != to {
-		w.Say("The tenant has moved on from %s, so this usage goes to %s.", to, m.To)
+		w.Say("The tenant has since left %s, so this usage goes to %s instead.", to, m.To)
 	}
 	printCargo(w, m)
 	if !m.Done {
-		w.Say("Rows that %s hasn't counted yet aren't carried: they need this command again.", m.From)
+		w.Say("Rows that %s hasn't counted yet won't be moved. Run this command again once they are counted.", m.From)
 	}
 	a.Conclude(w, "The tenant is moved to %s. If more of its rows arrive in %s, repeat this command.", m.To, m.From)
 	return nil
@@ -125,12 +125,15 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 
 func printCargo(w kit.Text, m *TenantMove) {
 	if m.Again {
-		w.Say("The tenant has left %s before. Nothing is carried twice.", m.From)
+		w.Say("The tenant was already moved out of %s. Only usage that hasn't moved yet is moved now.", m.From)
 	}
 	t := w.Table("METER", "AGGREGATE", "WINDOWS", "NOT YET BILLED", "LATEST USAGE")
 	for _, c := range m.Meters {
 		t.Row(c.Meter, c.Aggregate, c.Windows, c.Waiting, c.LastAt)
 	}
-	t.PrintOr("%s has no window of max, unique, last or time_weighted for the tenant %s.", m.From, m.Tenant)
-	w.Say("It has %s, %s and %s there.", units.Plural(m.Keys, "key"), units.Plural(m.Edges, "edge"), units.Plural(m.Customers, "customer"))
+	t.PrintOr("%s has no usage of max, unique, last or time_weighted meters for the tenant %s.", m.From, m.Tenant)
+	w.Say("In that database, the tenant has %s, %s and %s.",
+		units.Plural(m.Keys, "unique key"),
+		units.Agreeing(m.Edges, "boundary of a billing period", "boundaries of billing periods"),
+		units.Plural(m.Customers, "customer"))
 }

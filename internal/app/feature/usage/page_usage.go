@@ -101,7 +101,7 @@ func newUsagePage(r *http.Request) (*usagePage, error) {
 	for key := range q {
 		if name, ok := strings.CutPrefix(key, "dim."); ok {
 			if p.Dimensions[name] = q.Get(key); p.TenantKey == "" {
-				return p, web.WrongValue("tenant", "", "name one, since "+key+" selects windows of one tenant")
+				return p, web.WrongValue("tenant", "", "name a tenant, since "+key+" selects windows of one tenant")
 			}
 		}
 	}
@@ -130,23 +130,23 @@ func (p *usagePage) Headline() string {
 	switch {
 	case p.Counter != nil && p.Counter.Drift, p.Audit != nil && p.Audit.Rows != p.Audit.Placed,
 		slices.ContainsFunc(p.Balances, func(b sheet) bool { return b.Unexplained }):
-		return "The rows differ from what the windows have. Run `weir usage audit`."
+		return "The recorded usage differs from what weir has counted. Run `weir usage audit`."
 	case p.Counter != nil && p.Counter.Error != "":
 		return "Usage isn't being counted. The rows are kept."
 	case len(p.Unbilled.Uncounted()) > 0:
 		return "Some usage isn't counted: " + p.Unbilled.Uncounted().Words() + "."
 	case slices.ContainsFunc(p.Tables, follow.Comparison.Differs):
-		return "A table differs from its recorded usage."
+		return "One of your tables differs from the usage recorded for it."
 	case len(p.Meters) == 0 && p.Uncounted == nil:
 		return "No raw usage is counted: no meter is configured."
 	case p.Counter == nil:
-		return "No relay is heard that counts usage. The rows are kept."
+		return "No running relay is counting usage. The rows are kept."
 	case p.Uncounted != nil && p.Now.Sub(*p.Uncounted) > time.Minute && p.Now.Sub(p.CutAt) > time.Minute:
 		return "Rows have waited for " + web.Span(p.Now.Sub(*p.Uncounted)) + " to be counted."
 	case p.Audit == nil || p.BalancesErr != nil || p.UnbilledErr != nil:
 		return "Usage is being counted. Its sums aren't known yet."
 	}
-	return "Every committed row is counted. What isn't at " + p.Provider + " yet has a reason."
+	return "Every committed row is counted. Usage that isn't at " + p.Provider + " yet is explained below."
 }
 
 // Why explains a reason for which usage is held.

@@ -82,7 +82,8 @@ func chooseEvent(ctx context.Context, a *kit.App, q event.Query) (_ *event.Event
 	case len(exact) > 1:
 		return nil, nil, fmt.Errorf("%d events have the id %s, so nothing was refunded. Choose one:%s", len(exact), name, choices(exact))
 	case len(found.Events) > 0:
-		return nil, nil, fmt.Errorf("no event has the id %s, but some ids begin with it. Refund each by itself:%s", name, choices(found.Events))
+		return nil, nil, fmt.Errorf("no event has the id %s, but some ids begin with it. Refund those events one by "+
+			"one:%s", name, choices(found.Events))
 	case q.Tenant != "" || q.Source != nil:
 		return nil, nil, fmt.Errorf("weir finds no event %s with that --tenant or --source.%s", name, found.Advice())
 	}

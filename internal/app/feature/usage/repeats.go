@@ -31,8 +31,8 @@ func repeatsCommand() *kit.Command {
 		Use:   "repeats",
 		Short: "List usage that was taken back because a row was billed twice",
 		Long: `A row of a followed table that is deleted and inserted again with the same key, time and value is
-billed twice at first. Relays take the second bill back. This lists what they have taken back in
-the last 90 days, and weir usage rebill undoes it.`,
+billed twice at first. Relays then take the second charge back. This command lists what they have
+taken back in the last 90 days. To bill such usage after all, run weir usage rebill.`,
 		Example: `  weir usage repeats --tenant 42`,
 	}
 	filter := repeatFlags(c)
@@ -56,7 +56,7 @@ the last 90 days, and weir usage rebill undoes it.`,
 			}
 			t.Row(r.Key, r.At, r.Tenant, r.Meter, r.Amount, r.TakenAt, rebilled)
 		}
-		t.PrintOr("No such usage was taken back.")
+		t.PrintOr("No matching usage was taken back as a repeat.")
 		if len(rows) == limit {
 			w.Say("There may be more rows: raise --limit.")
 		}
@@ -94,7 +94,8 @@ don't compare these rows again.`,
 		done, err := action.TryList(ctx, &a.Action, a.DB, selection, func(tx pgx.Tx) ([]follow.RepeatSum, error) {
 			sums, err := filter.Rebill(ctx, tx, until)
 			if err == nil && len(sums) == 0 {
-				return nil, action.Inputf("no such usage is taken back: weir usage repeats lists what is")
+				return nil, action.Inputf("no matching usage was taken back as a repeat: weir usage repeats lists all " +
+					"such usage")
 			}
 			var parts []unbilled.Part
 			for _, s := range sums {

@@ -36,7 +36,7 @@ func seriesCommand() *kit.Command {
 					s.Windows, s.Rows, s.Total, s.Emitted, state,
 				)
 			}
-			t.PrintOr("Nothing is counted that fits.")
+			t.PrintOr("No counted usage matches.")
 			if len(series) == limit && !a.JSON {
 				a.Stderr.Say("There may be more series: raise --limit.")
 			}

@@ -21,16 +21,20 @@ func settleCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "settle",
 		Short: "Bill or dismiss usage that waits for a decision",
-		Long: `Bill or dismiss the usage of a table in usage.tables that is unbilled for one reason. Your table
-stays as it is. Neither choice can be undone. With --why forgotten and no --table, it decides about
-events that came too late for weir to tell whether they are repeats. With --why max_value, it decides
-about events of raw usage or of a followed table that exceed their meter's max_value.
+		Long: `Bill usage that waits for your decision, or give it up with --dismiss. Neither choice can be undone.
+weir queue lists such usage, with the reason to give as --why.
 
-It also says that two subscriptions or prices are meant to bill one meter. weir then sends the
-usage that it holds.
+With --table, the command decides about the unbilled usage of a table in usage.tables. Your table
+stays as it is. With --why forgotten and no --table, it decides about events that came too late for
+weir to tell whether they are repeats. With --why max_value, it decides about events of raw usage or
+of a followed table that exceed their meter's max_value.
 
-And it says whether a meter that gets its usage in two ways gets the same events in both. weir
-then bills those once, or bills both ways and never asks again.`,
+With --why two_subscriptions, you confirm that two subscriptions or prices of a customer are both
+meant to bill one meter. weir then sends the usage that it has held back.
+
+--why two_ways is for a meter that gets its usage in two ways, such as weir.usage and weir.outbox.
+With --events same, weir bills each event once. With --events different, it bills the events of both
+ways, and never asks again.`,
 		Example: `  weir usage settle --table requests --why old --dismiss
   weir usage settle --table counters --why reset --tenant acme
   weir usage settle --why forgotten --tenant acme
@@ -46,7 +50,8 @@ then bills those once, or bills both ways and never asks again.`,
 	id := c.Int64("id", 0, "with --why max_value: only the event with this `number`, which the preview lists")
 	dismiss := c.Bool("dismiss", false, "discard the usage, so that it is never billed")
 	customer := c.String("customer", "", "with --why two_subscriptions: the `customer` that the problem names")
-	allCustomers := c.Bool("all-customers", false, "with --customer: also dismiss it for all others with the same prices")
+	allCustomers := c.Bool("all-customers", false, "with --customer: also dismiss the warning for all other customers "+
+		"with the same prices")
 	meter := c.String("meter", "", "with --why two_ways: the `meter` that the problem names")
 	events := c.String("events", "", "with --why two_ways: `same` or different")
 	c.Check = func(*kit.App) error {
@@ -97,7 +102,8 @@ then bills those once, or bills both ways and never asks again.`,
 			return err
 		}
 		if len(done.Changes) == 0 {
-			return action.Inputf("no such usage waits: weir queue names --table and --why if any does")
+			return action.Inputf("no matching usage waits for a decision: weir queue lists all such usage, with its " +
+				"--table and --why")
 		}
 		settled, err := follow.Backlog{Source: *table, Reason: *why, Waiting: done.Changes}.Doubt(ctx, a.DB)
 		if err != nil && !done.Done { // only a preview shows the advice

@@ -64,10 +64,11 @@ func dismissTwoSubscriptions(ctx context.Context, a *kit.App, customer string, a
 		}
 		w := a.Result(done)
 		w.Say("The %s.", payers.DoubledWarning(o.state.Lane, counted).Text)
-		w.Say("If you dismiss this, relays send what they hold, each price bills all of the usage, and weir accepts "+
-			"such invoices. %s", scope)
+		w.Say("If you dismiss this warning, relays send the usage that they have held back. Each price then bills all "+
+			"of that usage, and weir accepts such invoices as correct. %s", scope)
 		a.Conclude(w, "The warning is dismissed.")
 		return nil
 	}
-	return action.Inputf("there is no such warning: weir doctor names --customer if there is one")
+	return action.Inputf("there is no warning about two subscriptions for this customer: weir doctor names the " +
+		"customers that have one")
 }

@@ -37,7 +37,8 @@ func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error 
 			return nil, err
 		}
 		if !asked {
-			return nil, action.Inputf("meter %q waits for no such answer: weir status names the meters that do", meter)
+			return nil, action.Inputf("meter %q isn't held for events that are recorded in two ways: weir status names "+
+				"the meters that are", meter)
 		}
 		var parts []unbilled.Part
 		for _, c := range all {
@@ -52,22 +53,25 @@ func settleTwoWays(ctx context.Context, a *kit.App, meter, events string) error 
 		return err
 	}
 	w := a.Result(done)
-	w.Say("Raw usage of %s that another way has recorded too:", meter)
+	w.Say("Raw usage of %s that seems to be recorded in a second way too:", meter)
 	t := w.Table("TENANT", "EVENTS", "QUANTITY")
 	for _, c := range done.Changes {
 		t.Row(c.TenantKey, c.Events, c.Amount)
 	}
 	t.Print()
 	if !same {
-		w.Say("If the events are different, weir bills this too, and never asks again for this meter.")
-		a.Conclude(w, "Both ways are billed.")
+		w.Say("If the events are different, weir bills this usage too, and never asks again for this meter.")
+		a.Conclude(w, "The events of both ways are billed.")
 		return nil
 	}
-	w.Say("If the events are the same, weir drops this, takes back what it has sent of it, and bills all other usage.")
-	w.Say("Events of separate transactions count as copies if their customer and quantity match within a minute. " +
-		"If a tenant above has really used both, record its quantity again afterwards, unless somebody has done so.")
+	w.Say("If the events are the same, weir drops this usage, takes back any of it that was already sent, and bills all " +
+		"other usage.")
+	w.Say("Events from separate transactions count as duplicates if they have the same customer and quantity, and are " +
+		"within a minute of each other. If both events were real for a tenant above, record that tenant's quantity " +
+		"again afterwards, unless somebody has done so.")
 	if stillHeld {
-		w.Say("Both ways still get events, so their tenants stay held. Stop one of them, and then answer again.")
+		w.Say("Events still arrive in both ways, so those tenants' usage stays held. Stop recording in one of the two " +
+			"ways, and then run this command again.")
 	}
 	a.Conclude(w, "These events are billed once.")
 	return nil

@@ -17,14 +17,16 @@ func shardCommand() *kit.Command {
 	var separate bool
 	c := &kit.Command{
 		Use:   "shard --database LABEL {--copied-at TIME | --separate}",
-		Short: "Give a database a name of its own, if another one has the same",
-		Long: `Give a database a name of its own, so that its windows get other identifiers than those of the
-database that has the same name. This can't be undone.
+		Short: "Rename a database in weir, if another database has the same name",
+		Long: `Give a database a name of its own in weir. The name is part of each item's identifier, so two
+databases with one name send the same identifiers, and the provider ignores some usage as repeats.
+This can't be undone.
 
-With --copied-at, the database is a clone. It deletes the windows and items that it has inherited,
-which its original bills, and counts its own rows again. Run this as the owner of the schema.
+Use --copied-at if the database is a clone. weir deletes the windows and items that came with the
+copy, since the original database bills those. It then counts the rows that were written in the
+clone again. Run this as the owner of the schema.
 
-With --separate, the database never was a copy, and keeps all its usage. The preview lists the
+Use --separate if the database never was a copy. It keeps all its usage. The preview lists the
 items that weren't billed because the other database had sent their identifiers.
 
 The preview prints a token. --yes --token --reason renames the database.`,
@@ -67,7 +69,7 @@ func makeShard(ctx context.Context, a *kit.App, copiedAt time.Time) error {
 	next := ""
 	if !copiedAt.IsZero() {
 		words = "cloned from " + plan.Twin + " at " + copiedAt.UTC().Format(time.RFC3339Nano)
-		next = " If weir doctor says that it is a copy, run weir adopt for it."
+		next = " If weir doctor says that this database is a copy, run weir adopt for it."
 	}
 	a.Action.Show(words, plan.Name)
 	err = a.Action.Do(func() error {
@@ -91,21 +93,23 @@ func makeShard(ctx context.Context, a *kit.App, copiedAt time.Time) error {
 func printSharded(w kit.Text, s databases.Renamed, separate bool) {
 	switch {
 	case !separate:
-		w.Say("The clone deletes %s and %s: %s bills what they had before the copy. It bills its own %s.",
+		w.Say("The clone deletes %s and %s, since %s bills the usage from before the copy. The clone bills only the %s "+
+			"written in it since.",
 			units.Plural(s.Windows, "window"), units.Plural(s.Items, "item"), s.Twin, units.Plural(s.Rows, "row"))
 		if s.Sent > 0 {
 			w.Say("WARNING: the clone has sent %s under its original's identifiers. Run weir reconcile afterwards, and correct the hours that differ.",
 				units.Plural(s.Sent, "item"))
 		}
 	case len(s.Lost) == 0:
-		w.Say("The database keeps its usage. None of its items has the identifier of one in %s.", s.Twin)
+		w.Say("The database keeps its usage. None of its items has the same identifier as an item in %s.", s.Twin)
 	default:
 		t := w.Table("DATABASE", "ITEM", "TENANT", "NOT BILLED")
 		for _, l := range s.Lost {
 			t.Row(l.Database, l.Item, l.TenantKey, l.Payload)
 		}
 		t.Print()
-		w.Say("The other database had sent these items' identifiers. Keep this list, and enqueue what weir reconcile shows to be still missing. " +
-			"Do that only once, and not besides --bill-shortfalls: those hours still differ afterwards.")
+		w.Say("These items weren't billed, because the other database had already sent the same identifiers. Keep this " +
+			"list, and enqueue the usage that weir reconcile shows as still missing. Do that only once, although those " +
+			"hours still differ afterwards. Don't also use --bill-shortfalls, which would bill the usage twice.")
 	}
 }

@@ -72,7 +72,7 @@ func printProgress(w kit.Text, p report.Progress) {
 		if s.Source != store.Own {
 			of = "rows of " + s.Source
 		}
-		w.Say("%d %s are counted; the last of them %s ago.", s.Rows, of, units.Age(time.Since(s.CutAt)))
+		w.Say("%d %s are counted. The last aggregation pass was %s ago.", s.Rows, of, units.Age(time.Since(s.CutAt)))
 		if s.Problem != "" {
 			w.Say("%s: %s.", s.Relation(), s.Problem)
 		}
@@ -84,8 +84,9 @@ func printProgress(w kit.Text, p report.Progress) {
 		w.Say("DRIFT in %s.\n  → %s", drift, report.MendDrift)
 	}
 	if p.InDoubt > 0 {
-		w.Say("The destination may have %s from before a failover, with another value: weir list --in-doubt.\n"+
-			"Relays compare a billing provider's sums, and bill the difference. If that takes more than a day, weir doctor says what to do.", units.Plural(p.InDoubt, "item"))
+		w.Say("The destination may have received %s before a failover, with another value than weir has now. weir list "+
+			"--in-doubt lists these items.\nRelays compare a billing provider's sums, and bill the difference. If that "+
+			"takes more than a day, weir doctor says what to do.", units.Plural(p.InDoubt, "item"))
 	}
 	t := w.Table("SOURCE", "METER", "STATE", "WINDOWS", "SINCE")
 	for _, wait := range p.Waiting {
@@ -95,7 +96,7 @@ func printProgress(w kit.Text, p report.Progress) {
 		}
 		t.Row(wait.Source, wait.Meter, state, wait.Windows, wait.Since)
 	}
-	t.PrintOr("All windows are emitted.")
+	t.PrintOr("No counted usage is waiting to be enqueued.")
 	said := map[string]bool{"": true}
 	for _, wait := range p.Waiting {
 		if reason := count.HeldFor(wait.Held); !said[reason.Code] {
@@ -134,8 +135,9 @@ does it. Producers' inserts wait while it runs.`,
 				return err
 			}
 			w := a.Result(AdoptedUsage{Outcome: act.Outcome, Adoption: found})
-			w.Say("%d rows were counted before the copy was made: they go, and their windows stay.\n"+
-				"%d rows came with the copy and weren't counted, and %d were written here: relays count them now.",
+			w.Say("%d rows were already counted in the original database: weir removes those rows, and keeps their "+
+				"totals.\n%d rows came with the copy uncounted, and %d were written in this database: relays count "+
+				"these now.",
 				found.Counted, found.Uncounted, found.WrittenHere)
 			printMismatch(w, found)
 			a.Conclude(w, "")
@@ -150,11 +152,12 @@ does it. Producers' inserts wait while it runs.`,
 func printMismatch(w kit.Text, a count.Adoption) {
 	switch surplus := int(a.Counted - a.Expected); {
 	case surplus > 0:
-		w.Say("WARNING: the original had counted only %d, so this removes %s unbilled.\n"+
-			"Either --copied-at is too late, or somebody has added rows with the xact of others.", units.Count(a.Expected), units.Plural(surplus, "row"))
+		w.Say("WARNING: the original had counted only %d rows, so this removes %s without billing that usage.\nEither "+
+			"--copied-at is too late, or somebody has inserted rows whose column xact was copied from other rows.",
+			units.Count(a.Expected), units.Plural(surplus, "row"))
 	case surplus < 0:
-		w.Say("WARNING: the original had counted %d, so this may bill %s twice.\n"+
-			"Either --copied-at is too early, or the copy lacks rows.", units.Count(a.Expected), units.Plural(-surplus, "row"))
+		w.Say("WARNING: the original had counted %d rows, so this may bill %s twice.\nEither --copied-at is too early, "+
+			"or the copy lacks rows.", units.Count(a.Expected), units.Plural(-surplus, "row"))
 	}
 }
 

@@ -49,7 +49,8 @@ The preview shows the usage and prints a token. --yes --token --reason writes it
 				return err
 			}
 			if len(fix.Changes) == 0 {
-				return errors.New("no held usage fits: weir usage status lists the meters and reasons")
+				return errors.New("no held usage matches: weir usage status lists the meters that have held usage, and " +
+					"the reasons")
 			}
 			w := a.Result(fix)
 			t := w.Table("TENANT", "METER", "HELD", "WINDOWS", "NOT BILLED")
