@@ -103,7 +103,8 @@ func (c contractJSON) bounds(from, now time.Time) (bounds []time.Time, err error
 	anchor := c.Schedule.Anchor.UTC()
 	months, known := map[string]int{"WEEKLY": 0, "MONTHLY": 1, "QUARTERLY": 3, "ANNUAL": 12}[c.Schedule.Frequency]
 	if !known || anchor.IsZero() || c.Start.IsZero() {
-		return nil, fmt.Errorf("contract %s has no schedule that weir knows (%q): insert its edges by hand", c.ID, c.Schedule.Frequency)
+		return nil, fmt.Errorf("contract %s has a billing frequency that weir doesn't know (%q): insert its billing periods "+
+			"into weir.edges by hand (see docs/billing/periods.md)", c.ID, c.Schedule.Frequency)
 	}
 	nth := func(n int) time.Time {
 		if months == 0 {

@@ -114,7 +114,7 @@ func addItems(l *settle.Line, in *invoiceJSON, product string, u unit, at time.T
 		case it.Commit == "" && !slices.ContainsFunc(l.Tiers, listed):
 			return unclear("the invoice shows another price than the contract")
 		case len(it.ShowingGroup) > 0 && len(l.Tiers) > 1:
-			return unclear("its tiers may count each group by itself")
+			return unclear("the price's tiers may apply to each group of usage separately")
 		}
 		l.Quantity = l.Quantity.Add(u.usage(it.Quantity.Decimal))
 	}

@@ -149,7 +149,7 @@ func (in *invoiceJSON) line(raw *lineJSON) feeds.Line {
 	removed := raw.invoiceItem()
 	if removed { // it was counted when its price was removed, in the minute in which its period ends
 		l.Drafted = l.End
-		l.Doubt = "it is an invoice item, such as the usage of a removed price, and Stripe doesn't say which usage that covers"
+		l.Doubt = "the line is an invoice item, as for a removed price, and Stripe doesn't say which usage it covers"
 	}
 	if in.From != nil {
 		l.Drafted, l.Notes = l.End, append(l.Notes, "the invoice is a revision of another")

@@ -13,6 +13,7 @@ import (
 
 	sdk "github.com/stripe/stripe-go/v82"
 
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/internal/billing/periods"
 	"github.com/weir-relay/weir/internal/delivery/stripe/account"
 	"github.com/weir-relay/weir/internal/delivery/stripe/api"
@@ -44,7 +45,7 @@ func (r clocked) OfCustomer(ctx context.Context, customer string) ([]periods.Sub
 // permitted marks an error as periods.ErrDenied if the key is valid, but lacks a permission.
 func permitted(err error, permission string) error {
 	if api.Refused(err, http.StatusForbidden) {
-		return fmt.Errorf("%w: the key needs the permission %s", periods.ErrDenied, permission)
+		return fmt.Errorf("%w: %s %s", periods.ErrDenied, feeds.ErrPermission.Error(), permission)
 	}
 	return err
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/pgerr"
+	"github.com/weir-relay/weir/internal/base/units"
+	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/machine"
@@ -71,8 +73,8 @@ func (in Inspector) checkVerification(ctx context.Context, cases *problem.Found)
 		return nil
 	}
 	for _, a := range all {
-		add := func(kind *problem.Kind, since *time.Time, fix, text string) {
-			p := cases.Add(kind, fix, "lane %s: %s since %s", a.Lane, text, since.UTC().Format(time.RFC3339))
+		add := func(kind *problem.Kind, since *time.Time, fix, text, effect string) {
+			p := cases.Add(kind, fix, "lane %s: %s since %s, so %s", a.Lane, text, units.Time(*since), effect)
 			p.Lane = a.Lane
 			p.Since = since
 			p.Cause = a.Cause
@@ -82,12 +84,15 @@ func (in Inspector) checkVerification(ctx context.Context, cases *problem.Found)
 		case a.Invoices != nil:
 			add(reconcile.InvoicesBehind, a.Invoices,
 				invoicesFix(a.Cause),
-				"a wrong bill may go unnoticed, as its invoices haven't all been compared")
+				"relays haven't been able to compare all invoices with the recorded usage",
+				"a wrong bill may go unnoticed")
 		case !confirms:
 		case a.Sums != nil:
 			add(reconcile.SumsBehind, a.Sums,
 				invoicesFix(a.Cause),
-				"no invoices are compared, and hourly sums don't keep up: items have waited for confirmation")
+				"no invoices are compared, and relays can't read the provider's hourly sums fast enough. "+
+					"Sent items have been waiting for confirmation",
+				"an event that the provider has dropped may go unnoticed")
 		case a.Proofs != nil:
 			relays, err := in.Relays(ctx)
 			if err != nil {
@@ -95,28 +100,31 @@ func (in Inspector) checkVerification(ctx context.Context, cases *problem.Found)
 			}
 			add(reconcile.ConfirmationBehind, a.Proofs,
 				confirmationFix(relays),
-				"the items of finalized invoices have waited for confirmation")
+				"sent items whose invoices are finalized have been waiting for relays to mark them as confirmed",
+				"they are still shown as accepted")
 		}
 	}
 	return err
 }
 
-// missingPrivilege is in the text of Postgres's error, in any language.
-const missingPrivilege = "(SQLSTATE 42501)"
+// lacksPrivilege reports whether a stored error is Postgres's insufficient_privilege.
+func lacksPrivilege(text string) bool { return pgerr.StateIn(text) == "42501" }
 
-// invoicesFix returns the advice for the stored text that says why a round of invoices was incomplete.
+// invoicesFix returns the advice for the stored text that says why a round of invoices was incomplete. It looks
+// only for values that the producers of that text use too: see words.
 func invoicesFix(cause string) string {
 	switch {
 	case cause == "":
 		return "keep a relay running until it has finished its first comparison of invoices"
-	case strings.Contains(cause, "reconcile.read_allowance"):
-		return "raise reconcile.read_allowance, which leaves fewer of the provider's reads for your other programs"
-	case strings.Contains(cause, missingPrivilege):
-		return "have the owner run weir migrate roles"
-	case strings.Contains(cause, "needs the permission"), strings.Contains(cause, reconcile.ErrDenied.Error()):
-		return "give the lane's key this permission; relays notice that by themselves"
+	case strings.Contains(cause, tooFewRequests):
+		return "raise reconcile.read_allowance, the number of read requests that weir may make at the provider. " +
+			"That leaves fewer for your other programs"
+	case lacksPrivilege(cause):
+		return "the relays lack a privilege in Postgres: have the owner of weir's schema run weir migrate roles"
+	case strings.Contains(cause, feeds.ErrPermission.Error()), strings.Contains(cause, reconcile.ErrDenied.Error()):
+		return "give the lane's API key the missing permission; relays notice that by themselves"
 	}
-	return "check the lane's key and the provider's status page; relays try again by themselves"
+	return "check the lane's API key and the provider's status page; relays try again by themselves"
 }
 
 // confirmationFix says why relays that compare invoices leave their items unconfirmed.
@@ -125,8 +133,8 @@ func confirmationFix(relays []Verifier) string {
 		return "start a relay, and keep it running until it has caught up"
 	}
 	for _, r := range relays {
-		if slices.ContainsFunc(r.Errors, func(text string) bool { return strings.Contains(text, missingPrivilege) }) {
-			return "relay " + r.Owner + " lacks a privilege: have the owner run weir migrate roles"
+		if slices.ContainsFunc(r.Errors, lacksPrivilege) {
+			return "relay " + r.Owner + " lacks a privilege in Postgres: have the owner of weir's schema run weir migrate roles"
 		}
 	}
 	for _, r := range relays {

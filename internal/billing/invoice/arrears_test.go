@@ -2,12 +2,14 @@ package invoice
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
+	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/audit"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
@@ -48,13 +50,17 @@ func TestVerificationBehind(t *testing.T) {
 }
 
 func TestAdviceNamesOneCause(t *testing.T) {
-	refused := func(state string) string { return (&pgconn.PgError{Code: state}).Error() }
+	stored := func(err error) string { return words(fmt.Errorf("list invoices: %w", err)) }
+	refused := func(state string) string { return stored(&pgconn.PgError{Code: state}) }
 	old := Verifier{Version: "1"}
 	denied := Verifier{Errors: []string{refused("42501")}}
 	cases := []struct{ fix, want string }{
+		{fix: invoicesFix(words(nil)), want: "first comparison"},
+		{fix: invoicesFix(stored(feeds.ErrBudget)), want: "read_allowance"},
 		{fix: invoicesFix(refused("42501")), want: "migrate roles"},
-		{fix: invoicesFix(feeds.ErrPermission.Error()), want: "permission"},
-		{fix: invoicesFix("reconcile.read_allowance leaves too few requests"), want: "read_allowance"},
+		{fix: invoicesFix(stored(feeds.ErrPermission)), want: "permission"},
+		{fix: invoicesFix(stored(reconcile.ErrDenied)), want: "permission"},
+		{fix: invoicesFix(refused("57014")), want: "status page"},
 		{fix: confirmationFix(nil), want: "start a relay"},
 		{fix: confirmationFix([]Verifier{old, denied}), want: "migrate roles"},
 		{fix: confirmationFix([]Verifier{old, {}}), want: "upgrade"},

@@ -20,7 +20,7 @@ import (
 // to carry the usage that missed it into the current period.
 func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, budget *feeds.Budget) (*store.Settlement, error) {
 	if s.Mode != c.Records.Mode() {
-		return store.Refuse(s, "the line is from mode "+s.Mode+", and the lane's key isn't"), nil
+		return store.Refuse(s, "the invoice is from "+s.Mode+" mode, but the lane's API key is for another mode"), nil
 	}
 
 	// Read, as a round does.
@@ -37,7 +37,7 @@ func PlanCarry(ctx context.Context, c scope.Config, s *store.Stored, budget *fee
 	case err != nil:
 		return nil, err
 	case line.ID == 0:
-		return store.Refuse(s, "the usage has got its line"), nil
+		return store.Refuse(s, "an invoice line now covers this usage"), nil
 	case !line.Unsettled:
 		return store.Refuse(&line, cmp.Or(line.Why, "the line is settled")), nil
 	}

@@ -43,7 +43,7 @@ func TestEqualUnderEveryReading(t *testing.T) {
 			}
 			want := [][]string{{"equal 120/120.5.the invoice shows no fraction"}, {"equal 2/2."}, {"equal 20/20.5."}, {"equal 120/120.5.compared before"}, {"threshold invoice", "equal 120/120.5."}}
 			if readings.QuantityDecimal {
-				want = [][]string{{"equal 120.5/120.5."}, {"equal 2/2."}, {"equal 20.5/20.5."}, {"equal 2/2.compared after"}, {"threshold invoice", "equal 20.5/120.5.equal together"}}
+				want = [][]string{{"equal 120.5/120.5."}, {"equal 2/2."}, {"equal 20.5/20.5."}, {"equal 2/2.compared after"}, {"threshold invoice", "equal 20.5/120.5.this line and the period's threshold invoices"}}
 			}
 			for i := range customers {
 				r.customer = customers[i]
@@ -137,10 +137,10 @@ func TestDifferences(t *testing.T) {
 			swap(r, sub)
 			r.send("7", 3*hour, day+10*time.Minute)
 		}, want: []string{"equal 100/100.", "differs 0/7 during_grace -7."}},
-		"price change, classic": {form: classic, then: swap, want: []string{"equal 0/0.the line begins after", "before the line's period ended"}},
+		"price change, classic": {form: classic, then: swap, want: []string{"equal 0/0.the line starts later", "before the line's period ended"}},
 		"price change, whole period": {readings: sandbox.Readings{WholePeriodLines: true}, form: classic, then: swap,
 			want: []string{"differs 0/100 less_at_provider -100.", "before the line's period ended"}},
-		"removed price differs": {then: func(r *rig, sub object) { foreign(r, "5"); swap(r, sub) }, want: []string{"not_compared 105/0 unexplained 5?.weir has 100, but it is an invoice item", "equal 0/0."}},
+		"removed price differs": {then: func(r *rig, sub object) { foreign(r, "5"); swap(r, sub) }, want: []string{"not_compared 105/0 unexplained 5?.weir has 100, but the line is an invoice item", "equal 0/0."}},
 		"trial":                 {readings: sandbox.Readings{EmptyTrialLines: true}, form: "trial_period_days=1", want: []string{"not_compared 0/0.the period is a trial"}},
 		"void":                  {then: func(r *rig, sub object) { r.post(hour, "/v1/subscriptions/"+sub.ID, "pause_collection[behavior]=void") }, want: []string{"not_compared 100/0.the invoice is void"}},
 		"two items": {readings: sandbox.Readings{OldestItemBills: true}, then: func(r *rig, sub object) {

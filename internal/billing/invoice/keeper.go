@@ -76,13 +76,16 @@ type Outcome struct {
 	Free []store.Decision
 }
 
+// tooFewRequests is Outcome.Problem for feeds.ErrBudget. invoicesFix looks for it in stored problems.
+const tooFewRequests = "reconcile.read_allowance leaves too few requests"
+
 // words returns an error as Outcome.Problem has it.
 func words(err error) string {
 	switch {
 	case err == nil:
 		return ""
 	case errors.Is(err, feeds.ErrBudget):
-		return "reconcile.read_allowance leaves too few requests"
+		return tooFewRequests
 	case scope.IsAbsent(err):
 		return "not compared: " + err.Error()
 	}

@@ -241,7 +241,7 @@ func TestReportNamesExcusedUsage(t *testing.T) {
 	if err := invoice.Recall(t.Context(), scope.Config{DB: k.DB, Lane: k.Lane}, feeds.Query{}, &report); err != nil {
 		t.Fatal(err)
 	}
-	if len(report.Unlined) != 0 || len(report.Excused) != 1 || !strings.Contains(report.Excused[0].Why, "5 of usage is on no line") {
+	if len(report.Unlined) != 0 || len(report.Excused) != 1 || !strings.Contains(report.Excused[0].Why, " 5 of `"+r.meter+"`") {
 		t.Errorf("%+v", report)
 	}
 }

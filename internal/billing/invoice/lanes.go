@@ -47,7 +47,7 @@ func (lanes Lanes) Differ() string {
 }
 
 func linesDiffer(n int) string {
-	return units.Agreeing(n, "invoice line differs from weir's number.", "invoice lines differ from weir's numbers.")
+	return units.Agreeing(n, "invoice line differs from the recorded usage.", "invoice lines differ from the recorded usage.")
 }
 
 // invoicesFor is how long a comparison of invoices counts as recent.
@@ -65,7 +65,8 @@ func (lanes Lanes) Of(lane string) store.Summary {
 func (lanes Lanes) Gap(lane string, now time.Time) string {
 	switch s := lanes.Of(lane); {
 	case s.Problem != "":
-		return fmt.Sprintf("The invoices of lane `%s`, until a relay tries again (%s).", lane, s.Problem)
+		return fmt.Sprintf("The invoices of lane `%s`: the latest comparison was incomplete (%s). A relay will try again.",
+			lane, s.Problem)
 	case s.ComparedAt == nil || now.Sub(*s.ComparedAt) > invoicesFor:
 		return fmt.Sprintf("The invoices of lane `%s`: no relay has compared them in the last 26 hours.", lane)
 	case s.NotCompared > 0:

@@ -275,7 +275,7 @@ func TestKeeperVisitsCustomers(t *testing.T) {
 	r.m.Refuse(http.StatusForbidden, sandbox.ListInvoices)
 	hourly := r.keeper(0)
 	hourly.Interval = hour
-	if problem, reads := r.round(hourly); !strings.Contains(problem, "needs the permission") || reads != 2 {
+	if problem, reads := r.round(hourly); !strings.Contains(problem, feeds.ErrPermission.Error()) || reads != 2 {
 		t.Errorf("%d requests: %s", reads, problem)
 	}
 	if r.text(`SELECT (invoices_next_at <= now() + interval '3 minutes')::text FROM weir.reconcilers`) != "true" {

@@ -45,7 +45,7 @@ func (r *round) searchAll(ctx context.Context) error {
 	}
 	subscriptions, unread := r.listSubscriptions(ctx)
 	if unread != nil {
-		r.SweepProblem = "usage without a line isn't looked for: " + words(unread)
+		r.SweepProblem = "weir can't look for usage that is on no invoice: " + words(unread)
 		r.ToSweep = nil
 		r.listingErr = unread
 		if errors.Is(unread, feeds.ErrPermission) {

@@ -32,7 +32,8 @@ func (u Unsettled) Parts(database string, meterOf func(string) string, earlier, 
 					onHold := held.take(meter, c.Code, l.Line, amount.Sub(taken))
 					if !onHold.IsZero() {
 						share := unbilled.Share{Customer: l.Customer, Quantity: unbilled.QuantityOf(onHold.String()), Rows: 1}
-						parts = append(parts, unbilled.Part{Meter: meter, Reason: unbilled.OfHeldItems, Why: "An invoice line lacks held items", Share: share})
+						parts = append(parts, unbilled.Part{Meter: meter, Reason: unbilled.OfHeldItems, Why: "Items on hold " +
+							"have missed their invoice", Share: share})
 					}
 					amount = taken.Add(onHold)
 				}

@@ -51,9 +51,9 @@ func (b wrongBill) problem() problem.Case {
 		fault.what = "is billed too much"
 	}
 	if b.fault == otherDifference && b.note != "" && b.lacks.IsPositive() {
-		fault.fix = "To waive the amount, run `weir invoices write-off %[1]s`. " +
-			"If the customer owes it, `weir invoices carry %[1]s` shows whether it can be carried, and what it would " +
-			"cost now; or bill it by hand first."
+		fault.fix = "If the customer owes the amount, run `weir invoices carry %[1]s`, which first shows whether the next " +
+			"invoice can bill it, and what it would cost now. Otherwise waive it or bill it by hand, " +
+			"and record that with `weir invoices write-off %[1]s`."
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand
@@ -62,16 +62,20 @@ func (b wrongBill) problem() problem.Case {
 	switch {
 	case b.queued.IsZero():
 	case own.IsZero():
-		p.Text = fmt.Sprintf("For %s, the difference is only usage of `%s` that waits in the queue, and is counted there.", whom, b.Meter)
-		p.Fix = "Settle that usage first: `weir queue` says how. " + p.Fix
+		p.Text = fmt.Sprintf("For %s, the whole difference is usage of `%s` that waits in the dead-letter queue, "+
+			"where its amount is shown.", whom, b.Meter)
+		p.Fix = "Resolve that usage first: `weir queue` says how. " + p.Fix
 	default:
-		p.Text += " That is without the usage that waits in the queue, and is counted there."
+		p.Text += " Further usage waits in the dead-letter queue, where its amount is shown."
 	}
 	if b.fault != "no_subscription" && b.fault != "no_price" { // such usage has no line
 		p.Text = linesDiffer(len(b.lines)) + " " + p.Text
 	}
 	if b.note != "" && slices.Contains([]verdict.Code{otherDifference, "meter_replaced", "dropped", lateUsage, unknownCause}, b.fault) {
-		p.Text += " It wasn't carried forward: " + sanitize.Detail(b.note) + "."
+		p.Text += " Relays haven't carried it to the next invoice: " + sanitize.Answer(b.note) + "."
+		if strings.HasSuffix(b.note, settle.MoreThanARemainder) {
+			p.Text += " A remainder is late usage from the period's last day, or at most a tenth of what the line bills."
+		}
 	}
 	if len(b.refunds) > 0 {
 		p.Text += " " + b.refundText()
@@ -81,8 +85,8 @@ func (b wrongBill) problem() problem.Case {
 		p.Amount = own.String()
 	}
 	if b.aboveLimit {
-		p.Fix += " If such amounts aren't worth your time, raise the meter's `write_off_up_to`: relays then write them " +
-			"off, for every customer."
+		p.Fix += " If amounts of this size aren't worth your time, raise the meter's `write_off_up_to`. " +
+			"Relays then write them off for every customer."
 	}
 	b.offer(&p)
 	return p
@@ -124,7 +128,7 @@ func (b wrongBill) refundText() string {
 	}
 	text := "That is worth " + strings.Join(texts, " and ")
 	if unpriced := len(b.lines) - len(b.refunds); unpriced > 0 {
-		text += ", without " + units.Plural(unpriced, "line") + " whose price is unknown"
+		text += ", not counting " + units.Plural(unpriced, "line") + " whose price is unknown"
 	}
 	return text + "."
 }

@@ -68,7 +68,7 @@ type Verdict struct {
 const (
 	AboveLimit         = "the meter's write_off_up_to is too low for relays to write it off"
 	MoreThanARemainder = "it is more than the late remainder of a bill, so relays don't write it off unasked"
-	HeldByWeir         = "it is late because it has waited in weir, so relays never write it off"
+	HeldByWeir         = "the usage is late because weir held it back, so relays never write it off"
 )
 
 // Why tells users why the rest isn't carried, or is "".

@@ -59,7 +59,7 @@ func (s *settlement) makeAmends(units, overpaid decimal.Decimal) {
 	s.made.Amends = units
 	s.made.Overpaid = overpaid
 	s.amends = s.amends.Add(units)
-	s.verdict.Reversed = "a correction has put usage that was carried into another tier"
+	s.verdict.Reversed = "a correction has moved the carried usage into another price tier"
 }
 
 // paidBeside returns the most that a carry has added to its line, if that has ended with some other usage.

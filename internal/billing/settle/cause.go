@@ -57,8 +57,8 @@ type Rule struct {
 
 const (
 	noLine       = "no_line"
-	waives       = ", which is how a seller waives usage"
-	byHand       = ": if the customer owes it, bill it by hand; then write it off"
+	waives       = ", which may have been meant to waive the usage"
+	byHand       = ". If the customer owes the usage, bill it by hand. Then write it off"
 	unshownPrice = "the provider doesn't show that the subscription had a price for this meter at the time of the usage"
 )
 
@@ -76,14 +76,14 @@ var rules = map[Cause]Rule{
 	// part, so there is no debt. If the first part is an invoice item without a quantity, weir can't compare it.
 	Billed:  {}, // a finalized line covers the usage
 	Current: {}, // an open line does
-	InItem:  {Gap: "item", Why: "an invoice item from the change of its price bills it, without showing a quantity"},
+	InItem:  {Gap: "item", Why: "the usage was billed when its price changed, by an invoice item that shows no quantity"},
 	Itemized: {
 		Gap: noLine, Owed: true, Effect: NeedsPerson, Refuses: true,
-		Why: "an invoice item without a quantity may have billed it" + byHand,
+		Why: "an invoice item that shows no quantity may have billed the usage" + byHand,
 	},
 	Unshown: {
 		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true, Choice: Late,
-		Why: "it came as its price ended, and the invoice doesn't show whether it has it",
+		Why: "the usage arrived just as its price ended, and the invoice doesn't show whether it was billed",
 	},
 
 	// A classic price change. Stripe bills only the 50 after the change. The 900 before it are carried an hour later.
@@ -91,20 +91,21 @@ var rules = map[Cause]Rule{
 	Dropped: {Gap: noLine, Owed: true, Priced: true, Choice: Dropped},
 	Interim: {
 		Gap: noLine, Owed: true, Effect: NeedsPerson,
-		Why: "a threshold invoice has billed a part of its period",
+		Why: "a threshold invoice has already billed some of this period's usage",
 	},
 
 	// The old price was for each of 9 events, and its meter was replaced by one that adds up their 900.
 	OtherFormula: {
 		Gap: noLine, Owed: true, Effect: NeedsPerson, Refuses: true,
-		Why: "its price was on a meter with another formula, and this amount is in the units of the new meter" + byHand,
+		Why: "the usage's price was on an earlier meter with another formula, and this amount is in the units of " +
+			"the new meter" + byHand,
 	},
 
 	// A flexible change without proration, or a removed price. Stripe drops the 900, and the seller may have meant
 	// that. Policy.Choices says what happens. The choice Carry lifts the obstacle.
 	Unprorated: {
 		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry, Choice: Unprorated,
-		Why: "its price was removed or changed without proration" + waives,
+		Why: "the price was removed or changed without proration" + waives,
 	},
 	// This is the usage after the removal. See Place.Under for when it is Unpriced instead.
 	Removed: {
@@ -115,28 +116,28 @@ var rules = map[Cause]Rule{
 	// A cancellation without an invoice. Stripe drops the last period's 900. Policy.Choices says what happens.
 	Uninvoiced: {
 		Gap: noLine, Owed: true, Priced: true, Effect: NoCarry, Choice: Uninvoiced,
-		Why: "its subscription ended without invoicing it" + waives,
+		Why: "the subscription ended without a last invoice" + waives,
 	},
 	// A credit of 500 was carried to such a period. It isn't waived with the usage: see Survey.separateCredits.
 	Credit: {
 		Gap: "credit", Owed: true, Effect: NoCarry,
-		Why: "a credit was carried to a line that no invoice bills",
+		Why: "a credit was carried to a billing period that no invoice bills",
 	},
 
 	// A trial or a pause owes nothing. A price of 0 and included units are no causes: Bound finds that they are free.
 	// A paid period between two trials is like any other.
-	Trial: {Gap: "trial", Why: "it is from a trial, and free on purpose"},
-	Pause: {Gap: "pause", Why: "it is from a pause, and free on purpose"},
+	Trial: {Gap: "trial", Why: "the usage is from a trial, and free on purpose"},
+	Pause: {Gap: "pause", Why: "the usage is from a pause of the subscription, and free on purpose"},
 
 	// A void invoice, or a draft that has stalled. The policy never carries the 900 that it had.
 	// It asks a person, unless the seller has chosen to waive such usage.
 	Voided: {
 		Gap: "void", Owed: true, Priced: true, Effect: NoCarry, Choice: Voided, OnInvoice: true,
-		Why: "its invoice is void, by hand or since an update wasn't paid",
+		Why: "the invoice was voided, either by hand or because a change of the subscription wasn't paid",
 	},
 	Drafted: {
 		Gap: "draft", Owed: true, Effect: NoCarry, Refuses: true, Choice: Drafted, OnInvoice: true,
-		Why: "its invoice remains a draft, and may yet be finalized",
+		Why: "the invoice remains a draft, and may yet be finalized",
 	},
 
 	// An invoice that paused collection voids or marks uncollectible. Its own 900 are given away,
@@ -144,14 +145,16 @@ var rules = map[Cause]Rule{
 	// If it is kept as a draft, the 900 count as Pause, and the 300 as Drafted.
 	VoidedCarry: {
 		Gap: "void", Owed: true, Effect: NoCarry, Choice: Voided, OnInvoice: true,
-		Why: "it was carried to an invoice that was voided or marked uncollectible at once, as while collection is paused",
+		Why: "the usage was carried to an invoice that was at once voided or marked uncollectible, " +
+			"as happens while payment collection is paused",
 	},
 
 	// No line, and no event that says why. The usage may have had no price, so nobody can carry it.
 	// A pause or an anchor reset that leaves a pending invoice item looks the same. weir then waits: see Findings.Item.
 	Unknown: {
 		Gap: noLine, Owed: true, Effect: NoCarry, Refuses: true,
-		Why: unshownPrice + " (a relay must read Stripe's events within 30 days, with the permission event_read)" + byHand,
+		Why: unshownPrice + " (to know that, a relay must read Stripe's events within 30 days, " +
+			"with the permission event_read)" + byHand,
 	},
 	// The same at a provider that has no events.
 	Unrated: {
@@ -161,7 +164,7 @@ var rules = map[Cause]Rule{
 	// One gap has the usage of several terms.
 	Mixed: {
 		Gap: noLine, Owed: true, Effect: NoCarry,
-		Why: "weir can't tell which price each part of it had",
+		Why: "the usage spans several prices, and weir can't tell how much was used at each",
 	},
 
 	// Without a price or a subscription nothing is owed, unless the application says that the tenant pays: see
@@ -180,7 +183,8 @@ var rules = map[Cause]Rule{
 	// another time: before a cancellation, or with the time that a replacement has given it.
 	Unmatched: {
 		Gap: "unmatched", Owed: true, Effect: NeedsPerson, Refuses: true,
-		Why: "no price held at the correction's time: if its original was billed, refund it by hand",
+		Why: "the customer had no price for this meter at the correction's timestamp: if the corrected usage was billed, " +
+			"refund it by hand",
 	},
 }
 

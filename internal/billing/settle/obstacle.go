@@ -126,8 +126,8 @@ func (d *Debt) obstacles() []Obstacle {
 	if found.Restored && !neverCarried {
 		all = append(all, Obstacle{
 			Name: "restored", Effect: NeedsPerson,
-			Why: "a restore or failover may have lost the record of an earlier carry: " +
-				"check with weir reconcile that the provider has no more than weir sent",
+			Why: "this usage may have been carried already, before a restore or failover lost the record of that: check with " +
+				"weir reconcile that the provider has no more than weir sent",
 		})
 	}
 	if !found.BilledNext.IsZero() {
@@ -137,7 +137,8 @@ func (d *Debt) obstacles() []Obstacle {
 	if b := d.balance(); b.owed.IsPositive() && found.Elsewhere.GreaterThan(b.waived) {
 		all = append(all, Obstacle{
 			Name: "owed_elsewhere", Effect: NoEffect, Refuses: true,
-			Why: "another price bills " + found.Elsewhere.String() + " of it: relays write that off, so don't bill it by hand",
+			Why: "another price bills " + found.Elsewhere.String() + " of this usage. Relays write that amount off, " +
+				"so don't bill it by hand",
 		})
 	}
 	if found.RivalLine && !d.Void {
@@ -149,8 +150,8 @@ func (d *Debt) obstacles() []Obstacle {
 	if found.Item == ItemOmitted {
 		all = append(all, Obstacle{
 			Name: "omitted_item", Effect: NeedsPerson, Refuses: true,
-			Why: "a pending invoice item has it, but a later invoice has left that out: " +
-				"invoice the item, or delete it and write the usage off",
+			Why: "the usage is in a pending invoice item, which a later invoice has left out: put that item on an invoice, " +
+				"or delete it and write the usage off",
 		})
 	}
 	// A pause or a change of price has put the 900 so far into an invoice item. They get their line with the next invoice.
@@ -170,7 +171,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.Level {
 		all = append(all, Obstacle{
 			Name: "level", Effect: NoCarry, Refuses: true,
-			Why: "a level is never carried forward: it would replace the current one",
+			Why: "the meter bills its latest value, so carrying an old value forward would replace the current one",
 		})
 	}
 	// This doesn't halt the policy, which must first take back an open carry. It then meets creditNotes.
@@ -187,7 +188,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.InPriceUnits {
 		all = append(all, Obstacle{
 			Name: "in_price_units", Effect: NoCarry, Refuses: true,
-			Why: "the price divides or rounds the usage, so the line doesn't tell how much it lacks",
+			Why: "the price divides or rounds the usage, so the invoice line doesn't show how much usage is missing",
 		})
 	}
 	if found.PriceUnproven && found.Item == NoItem {
@@ -203,22 +204,22 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.RefundUnfounded {
 		all = append(all, Obstacle{
 			Name: "refund_unfounded", Effect: NoCarry,
-			Why: "a refund is on record, but the line is right after all",
+			Why: "a refund was recorded for this invoice line, but the line has turned out to be right",
 		})
 	}
 	if found.BoundUnknown {
 		all = append(all, Obstacle{
 			Name: "bound_unknown", Effect: NoCarry,
-			Why: "weir didn't know a bound of this line in time, " +
-				"so some of the usage may belong to another period or to none",
+			Why: "weir learnt too late when this billing period began or ended, so some of the usage may belong to another " +
+				"period or to none",
 		})
 	}
 	// The line lacks 5 users from before a change of price, and bills 5 from after it. They may be the same.
 	if d.Peak && found.LacksTimely {
 		all = append(all, Obstacle{
 			Name: "peak_may_be_billed", Effect: NoCarry, Refuses: true,
-			Why: "a maximum or a number of unique keys is billed once for each period, and the line may have " +
-				"the same: if the customer owes more, bill it by hand; then write it off",
+			Why: "a peak or a number of unique keys is billed once a period, and the invoice may already include this one. " +
+				"If the customer owes more, bill that by hand. Then write the difference off",
 		})
 	}
 	if found.MeterGuessed {
@@ -231,13 +232,14 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.CarryUnaccepted {
 		all = append(all, Obstacle{
 			Name: "carry_unaccepted", Effect: SkipsRound,
-			Why: "an item that carries this usage isn't accepted, so taking it back may bill too little instead",
+			Why: "the provider hasn't accepted the item that carried this usage forward, so taking the usage back now may " +
+				"bill too little",
 		})
 	}
 	if found.WindowDividing {
 		all = append(all, Obstacle{
 			Name: "window_dividing", Effect: SkipsRound, Quiet: true,
-			Why: "a window is about to be divided, which may change the difference",
+			Why: "weir is about to split some usage at a billing period's boundary, which may change the difference",
 		})
 	}
 	if found.TrialUnread && !d.Void {
@@ -250,7 +252,8 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.MaybeTrial {
 		all = append(all, Obstacle{
 			Name: "maybe_trial", Effect: NoCarry,
-			Why: "its line has charged nothing, and a later trial hides whether its period was a trial too",
+			Why: "the invoice line charged nothing, and because of a later trial, weir can't tell whether this period was a " +
+				"free trial too",
 		})
 	}
 	// A line has 1,000 of usage and a correction of -3,000. It bills 0, so the customer is still owed 2,000.
@@ -260,7 +263,7 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.Unexplained {
 		all = append(all, Obstacle{
 			Name: "unexplained", Effect: NeedsPerson, Quiet: true,
-			Why: "a part of the difference isn't usage that has missed its line",
+			Why: "some of the difference has another cause than late usage",
 		})
 	}
 	return all
@@ -278,7 +281,7 @@ func (d *Debt) roundObstacles() (all []Obstacle) {
 	if found.EventsComing && d.Cause == Unknown {
 		all = append(all, Obstacle{
 			Name: "events_coming", Effect: AwaitsProvider,
-			Why: "the events of its time aren't read yet",
+			Why: "weir hasn't yet read how the subscription changed at the time of the usage",
 		})
 	}
 	if found.BothMayBeMeant {
@@ -293,7 +296,8 @@ func (d *Debt) roundObstacles() (all []Obstacle) {
 	if found.BeforeUpgrade {
 		all = append(all, Obstacle{
 			Name: "before_upgrade", Effect: NoCarry,
-			Why: "its period was invoiced before weir was upgraded, so somebody may have settled it by hand",
+			Why: "the period was invoiced before weir was upgraded, so somebody may already have billed or refunded the " +
+				"difference by hand",
 		})
 	}
 	return all
@@ -336,7 +340,7 @@ var (
 	// An add-on's first minutes were sent before weir could know of it. They are owed twice if it is meant.
 	bothMayBeMeant = Obstacle{
 		Name: "both_may_be_meant", Effect: AwaitsProvider, Refuses: true,
-		Why: "weir status asks whether both prices are meant, so refund nothing before that is answered",
+		Why: "two prices bill this usage, and weir status asks whether that is intended: refund nothing until you have answered",
 	}
 	carriedTogether = Obstacle{
 		Name: "carried_together", Effect: SkipsRound, Quiet: true,
@@ -352,11 +356,12 @@ var (
 	}
 	creditNotes = Obstacle{
 		Name: "credit_notes", Effect: NeedsPerson,
-		Why: "the invoice has credit notes, which may have settled it",
+		Why: "the invoice has credit notes, which may have settled the difference",
 	}
 	invoicedSurplus = Obstacle{
 		Name: "invoiced_surplus", Effect: NeedsPerson,
-		Why: "another line has more than weir sent, and may have billed it: if so, write this one off first",
+		Why: "another invoice line bills more than weir sent, so it may include this usage: if it does, " +
+			"write this difference off first",
 	}
 	reportedAgain = Obstacle{
 		Name: "reported_again", Effect: NoCarry,
@@ -365,20 +370,21 @@ var (
 	}
 	refundRequested = Obstacle{
 		Name: "refund_requested", Effect: NoCarry,
-		Why: "relays no longer credit it, since somebody may have refunded it by now",
+		Why: "relays have asked for a refund, which somebody may have paid by now, so they won't also credit the amount " +
+			"on an invoice",
 	}
 	belowZero       = Obstacle{Name: "below_zero", Effect: NeedsPerson, Why: RefundDue}
 	unclearWriteOff = Obstacle{
 		Name: "unclear_write_off", Effect: NeedsPerson,
-		Why: "it corrects usage that a person wrote off, and may have billed by hand",
+		Why: "the difference corrects usage that somebody wrote off, and may have billed by hand",
 	}
 	periodMayBill = Obstacle{
 		Name: "period_may_bill", Effect: AwaitsProvider,
-		Why: "its period may still bill it",
+		Why: "the invoice of the usage's own period may still bill it",
 	}
 	invoiceDue = Obstacle{
 		Name: "invoice_due", Effect: AwaitsProvider,
-		Why: "its period isn't invoiced yet",
+		Why: "the usage's billing period isn't invoiced yet",
 	}
 	nothingToCarry = Obstacle{
 		Name: "nothing_to_carry", Effect: NoCarry, Quiet: true,
@@ -386,11 +392,11 @@ var (
 	}
 	creditOfEvents = Obstacle{
 		Name: "credit_of_events", Effect: NoCarry,
-		Why: "the meter counts events, and none can be taken back",
+		Why: "the meter counts events, so a negative amount can't lower the bill",
 	}
 	volumeDiscountMissed = Obstacle{
 		Name: "volume_discount_missed", Effect: NeedsPerson,
-		Why: "it would have lowered the price of the whole line, so the customer is owed a refund",
+		Why: "the missing usage would have earned a volume discount on the whole invoice line, so the customer is owed a refund",
 	}
 )
 
@@ -426,7 +432,7 @@ func (q *Quote) obstacle() Obstacle {
 func otherBalance(own Line) Obstacle {
 	return Obstacle{
 		Name: "other_balance", Effect: AwaitsTier,
-		Why: "in its own period it might have been covered by " + own.Balance,
+		Why: "in its own billing period, the usage might have been covered by " + own.Balance,
 	}
 }
 
@@ -434,7 +440,7 @@ func otherBalance(own Line) Obstacle {
 func costsMore(then, now Money) Obstacle {
 	return Obstacle{
 		Name: "costs_more", Effect: AwaitsTier,
-		Why: fmt.Sprintf("it would have cost %s in its own period, and may cost %s now", then, now),
+		Why: fmt.Sprintf("the usage would have cost %s in its own period, and may cost %s now", then, now),
 	}
 }
 
@@ -442,11 +448,11 @@ func costsMore(then, now Money) Obstacle {
 var (
 	notRebillable = Obstacle{
 		Name: "not_rebillable", Effect: NoCarry, Refuses: true,
-		Why: "the difference isn't accepted usage that missed the invoice",
+		Why: "only usage that the provider accepted and left off the invoice can be carried, and this difference has another cause",
 	}
 	mayCostMore = Obstacle{
 		Name: "may_cost_more", Effect: AwaitsTier,
-		Why: "it may cost more now than in its own period",
+		Why: "the usage may cost more now than in its own period",
 	}
 )
 
@@ -476,7 +482,7 @@ func (u Unsendable) Obstacle() Obstacle {
 	case u.ItemsRemoved:
 		return Obstacle{
 			Name: "items_removed", Effect: NeedsPerson, Refuses: true,
-			Why: "the line's items were removed",
+			Why: "retention has removed the line's items, which weir would have to copy",
 		}
 	case u.Unreadable:
 		return Obstacle{
@@ -491,7 +497,7 @@ func (u Unsendable) Obstacle() Obstacle {
 	case u.Held:
 		return Obstacle{
 			Name: "tenant_held", Effect: AwaitsProvider, Refuses: true,
-			Why: "its tenant is on hold in database " + u.HeldIn + ": weir release ends that",
+			Why: "the tenant is on hold in database " + u.HeldIn + ": end the hold with weir release",
 		}
 	}
 	return Obstacle{}

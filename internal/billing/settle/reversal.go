@@ -73,7 +73,7 @@ func (s *settlement) whyRecall(carry Decision, without Line) string {
 	case tooMuch:
 		return "usage that was carried has been corrected, or is billed otherwise"
 	case without.Tiers != nil && without.AddsAtMost(carry.Carried).GreaterThan(carry.Cost.Decimal):
-		return "the open line has other discounts or less usage, so the carry may cost more"
+		return "the current period now has other discounts or less usage, so the carried usage may cost more"
 	default:
 		return ""
 	}

@@ -141,14 +141,16 @@ func (a *Account) decideShared(i int, decided []bool, begin func(int) *settlemen
 func (a *Account) sharedLine(own *Opening, partnered bool) Obstacle {
 	renewsEarlier := func(other *Opening) bool { return own.Closes.Sub(other.Closes) > DraftLag }
 	o := Obstacle{Name: "shared_line", Effect: NoCarry, Refuses: true}
-	o.Why = "another price would bill a carry too, and isn't owed it: settle it by hand, at this line's price"
+	o.Why = "the customer's second price on this meter would bill the carried usage too, which isn't owed: bill or refund the " +
+		"amount by hand, at this line's price"
 	switch {
 	case slices.ContainsFunc(a.Open.Lines(), renewsEarlier):
 		o.Effect = AwaitsLine
-		o.Why = "another subscription would bill a carry too, until its next invoice is finalized"
+		o.Why = "a second subscription would bill the carried usage too, until that subscription's next invoice is finalized"
 	case partnered:
 		o.Effect = AwaitsTier
-		o.Why = "another price would bill a carry too, and can't take it now"
+		o.Why = "the customer's second price on this meter would bill the carried usage too, and nothing can be carried to " +
+			"that price now"
 	}
 	return o
 }

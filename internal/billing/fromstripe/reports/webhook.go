@@ -93,7 +93,8 @@ func (h *handler) handle(w http.ResponseWriter, r *http.Request) (status int, er
 		return 0, nil // the destination sends more kinds of events than necessary
 	}
 	if event.Livemode != connection.Of(lane.Exporter).Live() {
-		h.log.Warn("stripe: error report ignored: its mode isn't the key's", "lane", lane.Name, "event", event.ID)
+		h.log.Warn("stripe: error report ignored, since it is for another mode (test or live) than the API key", "lane",
+			lane.Name, "event", event.ID)
 		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), workTimeout)

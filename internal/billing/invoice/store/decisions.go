@@ -133,10 +133,11 @@ func reason(plan *Settlement, v settle.Verdict, made settle.Decision, p settle.P
 		parts = append(parts, fmt.Sprintf("it would have cost %s, and now costs at most %s", plan.OwnCost, plan.NewCost))
 	}
 	if !made.Amends.IsZero() {
-		parts = append(parts, fmt.Sprintf("the customer is owed %s for that", made.Amends))
+		parts = append(parts, fmt.Sprintf("the customer is owed %s as a result", made.Amends))
 	}
 	if !v.Covered.IsZero() {
-		parts = append(parts, fmt.Sprintf("weir has held it and the price has risen, so the carry pays for %s more", v.Covered))
+		parts = append(parts, fmt.Sprintf("the price rose while weir held the usage back, so the carried units also pay for "+
+			"%s further ones", v.Covered))
 	}
 	if free := made.Free.Sub(made.Amends).Sub(v.Covered); !free.IsZero() {
 		parts = append(parts, fmt.Sprintf("%s is free: it would have cost nothing in its own period", free))

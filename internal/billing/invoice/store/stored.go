@@ -127,7 +127,7 @@ func list(ctx context.Context, db machine.DB, where string, args ...any) ([]Stor
 		s.Settled = s.Flawed() && !s.Unsettled
 		s.Refund = s.refund()
 		if s.PolicyNote == settle.InPendingItem && len(s.Causes) > 0 && s.Causes[0].Code == verdict.NoLine {
-			s.Causes[0].Why = "on no line yet" // the comparison doesn't know of the item, and advises to bill by hand
+			s.Causes[0].Why = "on no invoice yet" // the comparison doesn't know of the item, and advises to bill by hand
 		}
 		return s, err
 	})

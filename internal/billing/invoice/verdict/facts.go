@@ -124,7 +124,7 @@ func (r *Result) Complete() {
 		r.Facts.Missed = feeds.Span{}
 	}
 	if r.foreign && r.Status == Differs {
-		r.excuse("this lane has no usage for the line: another sender has reported it")
+		r.excuse("this lane has sent no usage for the line, so another sender has reported what it bills")
 	}
 }
 

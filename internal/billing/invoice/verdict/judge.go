@@ -35,7 +35,7 @@ func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	case t.unreadable != "":
 		t.Why = fmt.Sprintf("%s may belong to this line, but the lane can't read it", t.unreadable)
 	case equal && t.Roundings > 1 && t.groups[group{code: Late}] != nil && r.matches(r.value(choice{{code: Late}})):
-		t.Why = "some usage came late, and rounding hides whether the line has it"
+		t.Why = "some usage came late, and the line's rounded quantity doesn't show whether that usage was billed"
 	case equal:
 	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
 	case t.Doubt != "":
@@ -62,13 +62,15 @@ func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 			return
 		case explained, !lacks:
 		case err != nil:
-			t.Why = fmt.Sprintf("the line has less than weir's %s, perhaps because of a trial or a threshold, which couldn't be read: %v", expected, err)
+			t.Why = fmt.Sprintf("the line bills less than the %s that weir recorded. A trial or a billing threshold may "+
+				"explain that, but weir couldn't check: %v", expected, err)
 		case len(found.Earlier) == 0 || t.Total:
 		case arrived.Equal(expected) && r.matches(expected.Sub(decimal.Sum(decimal.Zero, found.Earlier...))):
 			equal = true
-			t.Notes = append(t.Notes, "equal together with the period's threshold invoices")
+			t.Notes = append(t.Notes, "this line and the period's threshold invoices together equal the recorded usage")
 		default:
-			t.Why = fmt.Sprintf("the period has threshold invoices, and weir's %s is neither this line nor the sum of all", expected)
+			t.Why = fmt.Sprintf("the period has threshold invoices, and the %s that weir recorded equal neither this line nor "+
+				"the sum of all the period's lines", expected)
 			t.inconclusive = true
 		}
 	}
@@ -100,7 +102,7 @@ func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	case !t.credited && t.Facts.Follows.End.IsZero() && (!t.refunds || !t.unlined.Add(sum).IsNegative()):
 		t.Facts.Swallowed = sum.Neg()
 	case equal:
-		t.doubt(Swallowed, sum, "they add up to "+sum.String()+": refund that by hand")
+		t.doubt(Swallowed, sum, "corrections bring the period's usage down to "+sum.String()+": refund the amount below 0 by hand")
 	default:
 		t.Causes = append(t.Causes, Cause{Code: Swallowed, Quantity: sum.Neg(), Why: meanings[Swallowed]})
 	}
@@ -153,7 +155,8 @@ func (r reading) annotate(expected decimal.Decimal) {
 		note("another line bills the same meter in this period: the customer may pay twice")
 	}
 	if r.EarlierItems > 0 {
-		note("the line begins after its invoice's period, and no line was found for the usage before it (items: %d)", r.EarlierItems)
+		note("the line starts later than its invoice's period, and weir found no line for the earlier usage (items: %d)",
+			r.EarlierItems)
 	}
 }
 

@@ -99,15 +99,18 @@ func judgeShared(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	switch {
 	case o.whole:
 		t.Causes[i].Code = OldReporter
-		t.Causes[i].Why = "another job has reported a part of the period, and probably not what weir has counted for it"
+		t.Causes[i].Why = "because another job reported some of this period, probably with another total than weir counted " +
+			"for that time"
 	case len(t.Causes) == 1:
 		t.Notes = t.Notes[:len(t.Notes)-1]
-		t.excuse(fmt.Sprintf("another job has reported a part of the period, and weir began to count within it: beside weir's items the line has %s, and weir has counted %s for that job",
+		t.excuse(fmt.Sprintf("another job reported some of this period, and weir only began to count during that time. "+
+			"The line bills %s beyond what weir sent, and weir counted %s for the other job",
 			o.amount.Add(rest), o.amount))
 	default: // weir's own items lack
 		t.Causes = slices.Delete(t.Causes, i, i+1)
 		t.Expected.Decimal = t.Expected.Decimal.Add(rest)
 		t.Difference.Decimal = t.Difference.Decimal.Sub(rest)
-		t.Notes = append(t.Notes, fmt.Sprintf("it also includes %s that the other job seems to have reported beyond that", rest))
+		t.Notes = append(t.Notes, fmt.Sprintf("weir's number also includes %s that the other job seems to have reported "+
+			"beyond weir's count", rest))
 	}
 }

@@ -22,7 +22,7 @@ func (r *Result) AddUnlined(it *ledger.Entry) {
 		i = slices.IndexFunc(r.Causes, func(c Cause) bool { return c.Code == code })
 		if i < 0 {
 			i = len(r.Causes)
-			r.Causes = append(r.Causes, Cause{Code: code, Why: "on no line, and " + meanings[code]})
+			r.Causes = append(r.Causes, Cause{Code: code, Why: "on no invoice, and " + meanings[code]})
 		}
 	}
 	c := &r.Causes[i]
@@ -56,13 +56,14 @@ func (r *Result) JudgeUnlined(g *settle.Gap) {
 	r.Facts.Gap = *g
 	if !rule.Owed {
 		r.Facts.Gap = settle.Gap{Cause: g.Cause}
-		r.excuse(fmt.Sprintf("%s of usage is on no line: %s", g.Total, rule.Why))
+		r.excuse(fmt.Sprintf("no invoice line shows %s of `%s`, since %s", g.Total, r.Meter, rule.Why))
 		return
 	}
 	r.Status = Equal
 	r.Expected = decimal.NewNullDecimal(g.Owed())
 	if !g.Covered.IsZero() {
-		r.Notes = []string{fmt.Sprintf("the rest of its billing period bills or corrects %s of %s", g.Covered, g.Total)}
+		r.Notes = []string{fmt.Sprintf("%s of these %s are billed or corrected elsewhere in the same billing period",
+			g.Covered, g.Total)}
 	}
 	if g.Owed().IsZero() {
 		return
@@ -77,7 +78,7 @@ func (r *Result) JudgeUnlined(g *settle.Gap) {
 		r.Facts.Pricing = Unproven
 	}
 	if rule.Refuses && first.Code == NoLine {
-		first.Why = "on no line, and " + rule.Why
+		first.Why = "on no invoice, and " + rule.Why
 	}
 	for _, c := range causes[1:] {
 		first.Quantity = first.Quantity.Sub(c.Quantity)

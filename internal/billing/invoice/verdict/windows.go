@@ -89,9 +89,11 @@ func (s *Sheet) DoubtBounds(found []Finding, ask AskTerms) {
 		noted[f.Line] = true
 		at := f.At
 		total := f.Amount
-		why := "weir began a new period at " + at.UTC().Format(time.RFC3339) + ", within the line's, so the maximum or the keys may be billed twice"
+		why := "weir began a new billing period at " + at.UTC().Format(time.RFC3339) +
+			", in the middle of this line's period, so a peak or unique keys may be billed twice"
 		if f.Flag {
-			why = fmt.Sprintf("weir didn't know in time of the bound at %s, so %s may be usage of either side", at.UTC().Format(time.RFC3339), total)
+			why = fmt.Sprintf("weir learnt too late of the billing period's boundary at %s, so %s units may have been used "+
+				"before or after it", at.UTC().Format(time.RFC3339), total)
 		}
 		switch l := f.Line; l.Status {
 		case Equal:
@@ -109,6 +111,6 @@ func (s *Sheet) DoubtBounds(found []Finding, ask AskTerms) {
 // waits for a person, as one that differs does.
 func (r *Result) doubt(code Code, amount decimal.Decimal, why string) {
 	r.Status = NotCompared
-	r.Why = "the line equals the items, but " + why
+	r.Why = "the line matches what weir sent, but " + why
 	r.Causes = []Cause{{Code: code, Quantity: amount.Neg(), Possible: true, Why: meanings[code]}}
 }

@@ -38,7 +38,7 @@ func (c *comparison) noteReplaced(ctx context.Context) error {
 		}
 		l.Facts.Until = meters[own].Until
 		if meters[own].Formula != meters[len(meters)-1].Formula {
-			l.NoCarry = "the meter that has replaced the line's has another formula"
+			l.NoCarry = "the line's meter was replaced by a meter with another formula"
 			l.Facts.Line.NoCarry = l.NoCarry
 		}
 	}
