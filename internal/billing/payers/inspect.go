@@ -76,11 +76,12 @@ func (in Inspector) checkUnclaimed(ctx context.Context, cases *problem.Found, la
 	found, err := ledger.Part{DB: in.DB, Lane: lane}.Unclaimed(ctx)
 	for _, u := range found {
 		p := cases.Add(NotPaying,
-			"set paying to true, and weir sends the usage since the subscription began; if paying was turned off "+
-				"during the subscription, bill by hand only what `weir explain` still shows as free after that, unless somebody has billed it; if the usage is meant to be free, cancel the "+
-				"subscription, or set paying to NULL and leave the meter out of the column meters",
-			"customer %s has a subscription that charges for %s, but paying is false for all of its tenants, "+
-				"so %s of it isn't billed", u.Customer, u.Meter, units.Thousands(fmt.Sprint(u.Amount)))
+			"set the tenant's column `paying` to true. weir then sends its usage since the subscription began. "+
+				"If `weir explain` still shows some usage as free afterwards, bill only that by hand, "+
+				"unless somebody already has. If the usage is meant to be free, cancel the subscription instead, "+
+				"or set `paying` to NULL and leave this meter out of the column `meters`",
+			"customer %s has a subscription that charges for %s, but all of its tenants are marked as free (paying = false), "+
+				"so %s units aren't billed", u.Customer, u.Meter, units.Thousands(fmt.Sprint(u.Amount)))
 		p.Subject = problem.Subject{Lane: lane, Meter: u.Meter, Tenant: u.Tenant, Customer: u.Customer}
 		p.Amount = u.Amount.String()
 	}

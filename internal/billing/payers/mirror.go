@@ -323,7 +323,8 @@ WITH said AS NOT MATERIALIZED (
 )`
 
 var errNoView = errors.New("there is no such view with the columns tenant_key and customer " +
-	"(if a migration tool has dropped it, put its query into usage.customers_query, with any edits of yours)")
+	"(if a migration tool has dropped the view, put the view's query into usage.customers_query, " +
+	"including any edits that you made)")
 
 // rowsSQL returns the beginning of a statement that has the view's rows.
 func rowsSQL(ctx context.Context, db machine.DB, view string) (string, error) {

@@ -44,7 +44,8 @@ var (
 var Doubling = problem.Declare(problem.Kind{Code: "payers." + TwoSubscriptions, Severity: problem.Ticket, Money: true,
 	Title: "Two subscriptions or prices bill one meter",
 	Answers: []*problem.Answer{{Verb: "dismiss", Command: "usage settle --why " + TwoSubscriptions + " --dismiss",
-		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send what they hold, and each price bills all of the usage."}}})
+		Title: "Dismiss the warning of two subscriptions", Effect: "Relays send the usage that they have held back, " +
+			"and each of the two prices bills all of it."}}})
 
 var meterReplaced = problem.Declare(problem.Kind{Code: "payers.meter_replaced", Severity: problem.Ticket, Money: true,
 	Title: "The price is on a meter that was replaced"})
@@ -69,7 +70,7 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, 
 	}
 	switch {
 	case found.Error != "":
-		fix := "correct the view or usage.customers_from"
+		fix := "correct the view, or the setting usage.customers_from"
 		if view == follow.CustomersView {
 			fix = "correct usage.customers_query, and run `weir migrate up` and `weir migrate roles`"
 		}
@@ -77,10 +78,10 @@ func Problems(ctx context.Context, db machine.DB, view string) ([]problem.Case, 
 			fix = "run `" + found.Grant + "` and `weir migrate roles`"
 		}
 		return []problem.Case{ViewFails.New(fix,
-			"%s can't be read, so weir learns of no sign-up or cancellation: %s", view, found.Error)}, nil
+			"%s can't be read, so weir doesn't notice when tenants start or stop paying: %s", view, found.Error)}, nil
 	case found.Unusable != "":
-		p := badRow.New("give the tenant one row, with a customer of at most 100 characters",
-			"%s has conflicting or invalid rows for tenant %q, which weir ignores", view, found.Unusable)
+		p := badRow.New("give the tenant one row, with a customer id of at most 100 characters",
+			"%s has conflicting or invalid rows for tenant %q, so weir ignores those rows", view, found.Unusable)
 		p.Tenant = found.Unusable
 		return []problem.Case{p}, nil
 	}
@@ -111,8 +112,9 @@ func UnknownMeters(ctx context.Context, db machine.DB, configured []string) ([]p
 	found, err := fetch.Structs[problem.Subject](ctx, db, "read weir.customers", unknownMetersSQL, configured)
 	var all []problem.Case
 	for _, s := range found {
-		p := unknownMeter.New("use the names of usage.meters in the column meters",
-			"tenant %q pays for the meter %q, which doesn't exist; meters that its row doesn't list are free",
+		p := unknownMeter.New("correct the tenant's column `meters`, which must use the names in the setting usage.meters",
+			"tenant %q is listed as paying for the meter %q, which doesn't exist. If that name is misspelt, "+
+				"the usage of the intended meter isn't billed",
 			s.Tenant, s.Meter)
 		p.Subject = s
 		all = append(all, p)
@@ -156,16 +158,18 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]problem.C
 func unnamedProblem(u periods.Unnamed, customer string, now time.Time) problem.Case {
 	if u.Ended == nil {
 		return unnamed.New(
-			"give its tenant this customer, and weir bills the usage since the subscription began; "+
-				"if it has no tenant, cancel the subscription, or insert it into weir.customers with any tenant_key",
-			"customer %s has a subscription for %s, but no tenant has named it for %s, so none of its usage is billed",
+			"store this customer id with the tenant that it pays for. weir then bills the usage since the subscription began. "+
+				"If the customer has no tenant, cancel the subscription, or insert the customer into weir.customers with "+
+				"any tenant_key",
+			"customer %s has a subscription for %s, but for %s no tenant has been mapped to this customer, "+
+				"so none of its usage is billed",
 			customer, u.Meter, units.Age(now.Sub(u.Since)))
 	}
 	return unnamed.New(
-		"look the customer up at the provider, and give its tenant this customer again: the usage during the subscription "+
-			"is then owed, as late usage if its invoice is finalized; if nothing is owed, insert the customer into "+
-			"weir.customers with any tenant_key",
-		"customer %s had a subscription for %s until %s, but weir has seen no tenant name it, as when no relay ran "+
-			"meanwhile, so its usage has passed for free",
-		customer, u.Meter, u.Ended.UTC().Format("2006-01-02 15:04 UTC"))
+		"look the customer up at the provider, and store its id with its tenant again. weir then treats the usage during the "+
+			"subscription as owed, and as late usage if its invoice is finalized. If nothing is owed, "+
+			"insert the customer into weir.customers with any tenant_key",
+		"customer %s had a subscription for %s until %s, but weir never saw a tenant mapped to this customer, "+
+			"perhaps because no relay ran at the time. So its usage was treated as free, and isn't billed",
+		customer, u.Meter, units.Time(*u.Ended))
 }

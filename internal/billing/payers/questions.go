@@ -102,18 +102,19 @@ func questionText(questions []problem.Case) string {
 }
 
 func questionFix(questions []problem.Case, given freeusage.Answers) string {
-	fix := fmt.Sprintf("If such customers are free, set `usage.unbilled.free: [%s]`, less any kind that has to pay, "+
-		"and restart the relays. If the usage is owed, subscribe the customer or add the price.",
+	fix := fmt.Sprintf("If this usage is meant to be free, set `usage.unbilled.free: [%s]`, leaving out any entry whose "+
+		"customers have to pay, and restart the relays. If the usage is owed, subscribe the customer or add the price.",
 		strings.Join(answersTo(questions, given), ", "))
 	wasSent := func(q problem.Case) bool { return q.Customer != "" && q.Tenant == "" }
 	if i := slices.IndexFunc(questions, wasSent); i >= 0 {
-		fix += fmt.Sprintf(" Unless you backdate that, bill by hand what `weir invoices late` lists and nobody has billed, "+
-			"and record it for each customer, as in `weir invoices write-off --billed-by-hand --customer %s --meter %s`.",
+		fix += fmt.Sprintf(" Unless you backdate the subscription or price, the earlier usage stays unbilled. "+
+			"Then bill by hand what `weir invoices late` lists, if nobody has yet, and record that for each customer, "+
+			"as in `weir invoices write-off --billed-by-hand --customer %s --meter %s`.",
 			sanitize.Argument(questions[i].Customer), sanitize.Argument(questions[i].Meter))
 	}
 	if slices.ContainsFunc(questions, func(q problem.Case) bool { return q.Tenant != "" }) {
-		fix += " weir then sends the raw usage that the subscription covers: bill by hand only what `weir explain` " +
-			"still shows as free after that, unless somebody has billed it."
+		fix += " weir sends the raw usage that the new subscription or price covers. If `weir explain` still shows some usage " +
+			"as free afterwards, bill only that by hand, unless somebody already has."
 	}
 	return sanitize.Line(fix)
 }

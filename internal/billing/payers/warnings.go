@@ -39,12 +39,12 @@ func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]prob
 	var all []problem.Case
 	for _, l := range found {
 		p := NoCustomer.New(
-			"give the tenant its customer, and weir bills the usage since the subscription began; "+
-				"if it is meant to be free, set paying to false",
+			"store the tenant's customer id. weir then bills its usage since the subscription began. "+
+				"If the tenant is meant to be free, set paying to false",
 			"tenant %q has had paying = true and no customer for %s, so its usage isn't billed",
 			l.Tenant, units.Age(l.Now.Sub(l.Since)))
 		if l.Tenants > 1 {
-			p.Text += fmt.Sprintf("; %d tenants have been so for over a day, and this lists them: "+
+			p.Text += fmt.Sprintf(". %d tenants have been in that state for over a day. To list them, run "+
 				"`SELECT tenant_key FROM weir.customers WHERE paying AND customer IS NULL`", l.Tenants)
 		}
 		p.Subject = problem.Subject{Lane: l.Lane, Tenant: l.Tenant}

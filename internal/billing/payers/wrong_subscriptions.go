@@ -21,7 +21,7 @@ const (
 	TwoSubscriptions = "two_subscriptions"
 
 	doubledNamed = 20
-	othersToo    = "; other customers have such prices too"
+	othersToo    = ". Other customers are in the same situation"
 )
 
 // withoutAmount returns a case that is due, although no usage is known to wait.
@@ -44,8 +44,9 @@ func Doubled(ctx context.Context, db machine.DB, s periods.State) (all []problem
 		describe(o)
 	}
 	if rest := len(doubled) - doubledNamed; rest > 0 {
-		p := Doubling.New("settle the customers that are named, and the next ones will be",
-			"%d customers have two subscriptions or prices on one meter, and only %d are named", len(doubled), doubledNamed)
+		p := Doubling.New("resolve the customers that are listed; weir then lists the next ones",
+			"%d customers have two subscriptions or prices on one meter, and only the first %d are listed",
+			len(doubled), doubledNamed)
 		all = append(all, withoutAmount(p).In(s.Lane))
 	}
 	notes := map[periods.SpareReason]int{} // where each is in all
@@ -68,7 +69,8 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 	subject := problem.Subject{Lane: lane, Meter: o.Meters[0], Customer: o.Customer}
 	if o.OnePlan {
 		p := Doubling.New(
-			"if that is your plan, run `"+dismiss+" --all-customers` once, and weir accepts such invoices; otherwise remove one price",
+			"if your plan is meant to have both prices, run `"+dismiss+
+				" --all-customers` once, and weir accepts invoices with both. Otherwise remove one price",
 			"customer %s has two prices for %s in one subscription, and each bills all of the usage",
 			o.Customer, strings.Join(o.Meters, ", "))
 		p.Subject = subject
@@ -87,7 +89,8 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
 	p := Doubling.New(
-		doubledRemedy(o)+"; if both are meant to bill it, say so, with `--all-customers` for all who have these prices: `"+dismiss+"`",
+		doubledRemedy(o)+". If both prices are meant to bill the usage, run `"+dismiss+
+			"` instead. Add `--all-customers` to confirm that for all customers with these prices",
 		"customer %s has %s for %s, so it would pay twice for the same usage%s",
 		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
 	p.Subject = subject
@@ -110,41 +113,50 @@ func spareNote(o periods.Overlap, dismiss string) problem.Case {
 	meters := strings.Join(o.Meters, ", ")
 	if o.Spare.Why == periods.Unpaid {
 		return Doubling.New(
-			"cancel the unpaid one, "+o.Spare.Subscription+", in Stripe without `invoice_now`, and don't finalize its drafts: "+
-				"if it is paid again, both bill the same usage",
-			"customer %s has an unpaid subscription for %s beside another, which gets all of the usage", o.Customer, meters)
+			"cancel the unpaid subscription, "+o.Spare.Subscription+", in Stripe without `invoice_now`, "+
+				"and don't finalize its draft invoices. Otherwise both subscriptions bill the same usage once the unpaid "+
+				"one is paid",
+			"customer %s has two subscriptions for %s. One is unpaid, so for now only the other one bills the usage",
+			o.Customer, meters)
 	}
 	return Doubling.New(
-		"nothing, unless both are meant to bill that usage; then say so before it ends: `"+dismiss+"`",
-		"customer %s has a subscription for %s that is ending, %s, beside a newer one; once it has ended, only the newer one "+
-			"bills the usage since its start%s", o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
+		"no action is needed, unless both subscriptions are meant to bill that usage. In that case, "+
+			"run this before the old one ends: `"+dismiss+"`",
+		"customer %s has two subscriptions for %s, and the old one, %s, is about to end. After that, "+
+			"only the new subscription bills the usage since the new one began%s",
+		o.Customer, meters, o.Spare.Subscription, doubledAmounts(o))
 }
 
 // doubledRemedy says how to end an overlap that is a mistake.
 func doubledRemedy(o periods.Overlap) string {
 	subscriptions, prices := newcomers(o)
 	if o.Contracts {
-		return "archive the newer contract, " + strings.Join(subscriptions, " and ") + ", in Metronome, and void any invoice " +
-			"of it that has the same usage; relays then send what waits by themselves; if the older one has to go instead, " +
-			"set its end to the start of the newer one; to divide the usage, give each a usage filter from that start on"
+		return "archive the newer contract, " + strings.Join(subscriptions, " and ") +
+			", in Metronome, and void any of its invoices that bill the same usage. Relays then send the held " +
+			"usage. To keep the newer contract instead, end the older one at the newer one's start. " +
+			"To divide the usage between them, give each contract a usage filter from that start on"
 	}
 	if prices != nil {
-		return "remove the newer price, " + strings.Join(prices, " and ") + ", in Stripe at once, without proration; " +
-			"relays then send what waits by themselves; to change the price after that, put the new one on the item that is left"
+		return "remove the newer price, " + strings.Join(prices, " and ") +
+			", in Stripe at once, without proration. Relays then send the held usage. " +
+			"If you meant to change the price, afterwards put the new price on the remaining subscription item"
 	}
 	if spare := o.Spare.Subscription; spare != "" {
 		state := "ending"
 		if o.Spare.Why == periods.Overdue {
 			state = "unpaid"
 		}
-		return "cancel the one that is " + state + ", " + spare + ", in Stripe at once, without `invoice_now` or proration, and " +
-			"void any invoice of it that has the same usage; relays then send what waits by themselves; if only that one " +
-			"has the earlier usage, bill it with `weir invoices carry` once weir names it, within a day or so"
+		return "cancel the subscription that is " + state + ", " + spare + ", in Stripe at once, " +
+			"without `invoice_now` or proration, and void any of its invoices that bill the same usage. " +
+			"Relays then send the held usage. If only the cancelled subscription covered the earlier usage, weir reports that usage " +
+			"within about a day, " +
+			"and you bill it with `weir invoices carry`"
 	}
-	return "cancel the newer one, " + strings.Join(subscriptions, " and ") + ", in Stripe at once, without `invoice_now` or " +
-		"proration, and void any invoice of it that has the same usage; relays then send what waits by themselves; " +
-		"only the older one has the earlier usage, so if that one has to go instead, cancel it in the same way, and " +
-		"bill that usage with `weir invoices carry` once weir names it, within a day or so"
+	return "cancel the newer subscription, " + strings.Join(subscriptions, " and ") +
+		", in Stripe at once, without `invoice_now` or proration, " +
+		"and void any of its invoices that bill the same usage. Relays then send the held usage. " +
+		"If you cancel the older subscription in that way instead, its earlier usage is left unbilled: weir reports that " +
+		"usage within about a day, and you bill it with `weir invoices carry`"
 }
 
 // newcomers returns the later subscriptions, and the prices that were added to one which already billed their meter.
@@ -164,14 +176,15 @@ func newcomers(o periods.Overlap) (subscriptions, prices []string) {
 func doubledAmounts(o periods.Overlap) (text string) {
 	for _, d := range o.Doubled {
 		if !d.Sent.IsZero() {
-			text += fmt.Sprintf("; %s of %s is already on both", units.Thousands(fmt.Sprint(d.Sent)), d.Meter)
+			text += fmt.Sprintf(". %s of %s was already sent, and counts at both prices",
+				units.Thousands(fmt.Sprint(d.Sent)), d.Meter)
 		}
 		if !d.Waiting.IsZero() {
-			text += fmt.Sprintf("; %s of %s waits", units.Thousands(fmt.Sprint(d.Waiting)), d.Meter)
+			text += fmt.Sprintf(". %s of %s is held back", units.Thousands(fmt.Sprint(d.Waiting)), d.Meter)
 		}
 	}
 	if o.Holds {
-		text += "; weir holds further usage"
+		text += ". weir isn't sending this customer's further usage of the meter for now"
 	}
 	return text
 }
@@ -186,15 +199,16 @@ func Replaced(s periods.State) (all []problem.Case) {
 		}
 		p := meterReplaced.New(
 			"create a price on the meter "+r.NewID+", add it to each of these subscriptions, and remove the old price only "+
-				"after the period's invoice; weir then names what that invoice lacks, and `weir invoices carry` bills it on the next",
-			"the meter of %s was deactivated and created again, but %s a price only on the old one, which bills no new usage",
+				"after the current period is invoiced. weir then reports the usage that this invoice lacks, "+
+				"and `weir invoices carry` bills it on the next one",
+			"the meter of %s was deactivated and created again, but %s a price only on the old meter, which bills no new usage",
 			r.Meter, whom)
 		p.Subject = problem.Subject{Lane: s.Lane, Meter: r.Meter}
 		if r.Customers == 1 {
 			p.Customer = r.First[0]
 		}
 		if amount := r.Sent.Add(r.Waiting); amount.IsPositive() {
-			p.Text += fmt.Sprintf("; so far, the running period lacks %s", amount)
+			p.Text += fmt.Sprintf(". So far, %s units of the current billing period aren't billed", amount)
 			p.Amount = amount.String()
 		} else {
 			p = withoutAmount(p)

@@ -27,7 +27,7 @@ func (r *round) giveAll(ctx context.Context) {
 	}
 	s := r.state
 	if err := r.Databases[0].check(ctx); err != nil {
-		s.Behind = []string{fmt.Sprintf("all, since database %s can't give them: %v", r.Databases[0].Label, err)}
+		s.Behind = []string{fmt.Sprintf("any database, since database %s can't provide them: %v", r.Databases[0].Label, err)}
 		return
 	}
 	mine := *s

@@ -180,7 +180,7 @@ func (r *round) noteStop() {
 	case s.Failing.IsZero():
 		s.Failing = r.now
 	case r.now.Sub(s.Failing) >= r.Interval:
-		s.Error = "relays are stopped before they finish a round"
+		s.Error = "relays keep being stopped before they finish reading the billing periods"
 	}
 }
 
@@ -281,7 +281,8 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	s.Error = err.Error()
 	s.Failing = cmp.Or(was.Failing, r.now)
 	if was.Error == "" {
-		r.Logger.Warn("billing periods couldn't be learnt; usage is counted by those that are known", "error", err,
+		r.Logger.Warn("billing periods couldn't be read from the provider; weir keeps using the periods that it already knows",
+			"error", err,
 			"problem", Failing.Code)
 	}
 	longest := r.Interval
@@ -292,4 +293,5 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 }
 
 // MendDenied says what to do about a key that may not learn periods.
-const MendDenied = "let the key read what the lane's page in docs/destinations lists, or keep weir.edges by hand: see docs/billing/periods.md"
+const MendDenied = "give the lane's API key the read permissions that the provider's page in docs/destinations lists. " +
+	"Or insert the billing periods into weir.edges yourself: see docs/billing/periods.md"

@@ -16,9 +16,9 @@ var (
 	NotPassedOn = topic.Declare(problem.Kind{Code: "periods.not_passed_on", Severity: problem.Warning,
 		Title: "Billing periods aren't passed on"})
 	Denied = topic.Declare(problem.Kind{Code: "periods.denied", Severity: problem.Note,
-		Title: "Billing periods may not be read"})
+		Title: "No permission to read billing periods"})
 	Failing = topic.Declare(problem.Kind{Code: "periods.failing", Severity: problem.Ticket,
-		Title: "Billing periods aren't learnt"})
+		Title: "Billing periods can't be read"})
 	NoEvents = topic.Declare(problem.Kind{Code: "periods.no_events", Severity: problem.Note,
 		Title: "Changes of prices go unseen"})
 	Conflicting = topic.Declare(problem.Kind{Code: "periods.conflict", Severity: problem.Ticket,
@@ -34,34 +34,43 @@ const unlearntFor = time.Hour
 func (s State) Report(cases *problem.Found) {
 	switch age := s.Unheard(); {
 	case age > 0:
-		found := cases.Add(NotReceived, "run a relay for database "+s.From+", and let it reach this one; until then, usage is billed by the periods that are known",
-			"lane %s has got no billing periods from database %s for %s", s.Lane, s.From, units.Age(age))
+		found := cases.Add(NotReceived,
+			"run a relay for database "+s.From+", and make sure that it can connect to this database. Until then, "+
+				"weir bills by the billing periods that it already knows",
+			"lane %s gets its customers' billing periods from database %s, but has received none for %s",
+			s.Lane, s.From, units.Age(age))
 		if age <= max(unlearntFor, 3*s.Every) {
 			found.Set(problem.Warning)
 		}
 	case s.Denied != "":
-		cases.Add(Denied, MendDenied, "lane %s learns no billing periods: %s", s.Lane, s.Denied)
+		cases.Add(Denied, MendDenied, "lane %s can't read its customers' billing periods from the provider: %s", s.Lane, s.Denied)
 	case s.Error != "":
 		age := s.Now.Sub(s.Failing)
-		found := cases.Add(Failing, "check the lane's key and the provider's status page; meanwhile, usage is billed by the periods that are known",
-			"lane %s has learnt no billing periods for %s: %s", s.Lane, units.Age(age), s.Error)
+		found := cases.Add(Failing,
+			"check the lane's API key and the provider's status page. Meanwhile, weir bills by the billing periods that it "+
+				"already knows",
+			"lane %s has been unable to read billing periods from the provider for %s: %s", s.Lane, units.Age(age), s.Error)
 		found.Lane = s.Lane
 		if age <= unlearntFor {
 			found.Set(problem.Warning)
 		}
 	case s.Blind != "":
-		cases.Add(NoEvents, "let the key read events", "lane %s learns periods, but not when a price has changed: %s", s.Lane, s.Blind)
+		cases.Add(NoEvents, "give the lane's API key the permission to read events",
+			"lane %s can read billing periods, but can't see when a subscription's price has changed: %s", s.Lane, s.Blind)
 	}
 	for _, why := range s.Behind {
-		cases.Add(NotPassedOn, "check that the relays can connect and write to that database; each round tries again", "lane %s couldn't pass on billing periods to %s", s.Lane, why)
+		cases.Add(NotPassedOn, "check that the relays can connect and write to that database; they try again by themselves",
+			"lane %s couldn't pass on billing periods to %s", s.Lane, why)
 	}
 	for _, c := range s.Conflicts {
-		mend := "the customer has two items on this meter with different periods: remove one"
+		mend := "the customer has two subscription items on this meter, with different billing periods: remove one of them"
 		if c.ByHand {
-			mend = "delete that row of weir.edges, unless the subscription will change then"
+			mend = "delete the row with that time from weir.edges, unless the subscription really changes at that time"
 		}
-		found := cases.Add(Conflicting, mend, "%s of %s will be billed twice in the period of %s: another period begins at %s",
-			c.Meter, c.Tenant, c.Subscription, c.Edge.UTC().Format(time.RFC3339))
+		found := cases.Add(Conflicting, mend,
+			"the meter %s will be billed twice for tenant %s within one billing period of subscription %s, "+
+				"because weir starts another period at %s",
+			c.Meter, c.Tenant, c.Subscription, units.Time(c.Edge))
 		found.Subject = problem.Subject{Meter: c.Meter, Tenant: c.Tenant}
 	}
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // errSpent ends a round that has no requests left.
-var errSpent = errors.New("the allowance of requests is used up: raise reconcile.read_allowance")
+var errSpent = errors.New("weir has used up its allowance of read requests at the provider: raise reconcile.read_allowance")
 
 // round is one turn of reading.
 type round struct {

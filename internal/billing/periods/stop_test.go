@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -118,7 +119,7 @@ func TestRoundsThatAreAlwaysStoppedFail(t *testing.T) {
 		   SET result = (result::jsonb || jsonb_build_object('failing', (result ->> 'failing')::timestamptz - $1::interval))::json
 		 WHERE kind = 'periods/billing'`, s.learner.Interval)
 	state := s.stoppedRound(t)
-	if state.Error != "relays are stopped before they finish a round" || state.Now.Sub(state.Failing) < s.learner.Interval {
+	if !strings.Contains(state.Error, "being stopped") || state.Now.Sub(state.Failing) < s.learner.Interval {
 		t.Errorf("want a failure since the first stop, got %+v", state)
 	}
 }

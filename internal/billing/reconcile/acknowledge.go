@@ -125,12 +125,14 @@ func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (deci
 
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
 	if !f.Lacks() && !mayLackCredits(f) || f.Formula == ledger.Last {
-		return m, fmt.Errorf("missing: the hour's status is %s, by formula %s: items can be missing only if the sums differ, "+
-			"or weir's count is higher", f.Status, f.Formula)
+		return m, fmt.Errorf("missing: this hour has the status %s, and its meter the formula %s. "+
+			"Items can be declared missing only if the sums differ, or if weir has counted more events than the provider",
+			f.Status, f.Formula)
 	}
 	// Without the credits, the sum would prove that these items never arrived, and weir would send them again.
 	if n := len(f.Doubts); n > 0 && mayLackCredits(f) {
-		return m, fmt.Errorf("missing: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
+		return m, fmt.Errorf("missing: %d uncertain items of this hour may explain why the provider has more than weir: "+
+			"resolve them first, with weir recover", n)
 	}
 	total := decimal.Zero
 	m.to = machine.Destination{Exporter: r.lane.Config.Exporter, Mode: f.Mode}
@@ -158,7 +160,8 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 		m.rest = f.Expected.Sub(f.Found).Sub(total)
 	}
 	if !restIsElsewhere(f, m.rest, r.lane.Config.Label) {
-		return m, fmt.Errorf("missing: the items make %s, but %s is missing: name items that make exactly that",
+		return m, fmt.Errorf("missing: these items add up to %s, but the provider lacks %s: name items that add up to exactly "+
+			"that amount",
 			total, f.Expected.Sub(f.Found))
 	}
 	return m, nil

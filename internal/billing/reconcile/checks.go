@@ -45,8 +45,10 @@ SELECT exporter, sum(cardinality(a.items)), min(a.oldest) > now() - interval '1 
        LATERAL (SELECT items, oldest FROM weir.awaiting a WHERE (a.exporter, a.mode, a.meter) = (r.exporter, m.mode, '') OFFSET 0) a
  GROUP BY 1
  ORDER BY 1`).Each([]any{&lane, &n, &recent}, func() error {
-		p := cases.Add(Unmapped, "add their version to mapping.accepted_versions, or their feature to the mapping, and restart the relays",
-			"the mapping of lane %s doesn't cover %s, which the provider's sums therefore can't confirm", lane, units.Plural(n, "accepted item"))
+		p := cases.Add(Unmapped, "add these items' version to mapping.accepted_versions, or their feature to the mapping, "+
+			"and restart the relays",
+			"the current mapping of lane %s doesn't cover %s, so weir can't check that the provider has counted that usage",
+			lane, units.Plural(n, "accepted item"))
 		if recent {
 			p.Set(problem.Warning)
 		}
@@ -74,9 +76,11 @@ func (in Inspector) checkLaneNames(ctx context.Context, cases *problem.Found) er
 		return nil
 	}
 	for _, l := range all {
-		fix := fmt.Sprintf("Name the lane %s again. If %s is a second lane, or producers already name it, keep both in the settings", l.Old, l.New)
+		fix := fmt.Sprintf("If you have renamed the lane, change its name back to %s. If %s is a second lane, "+
+			"or your application already enqueues for it, keep both lanes in the settings", l.Old, l.New)
 		p := cases.Add(LaneRenamed, fix,
-			"lane %s has the same account as lane %s, which the settings lack, so nobody checks that the items of %[2]s get invoiced",
+			"lane %s uses the same provider account as lane %s, which is no longer in the settings, "+
+				"so weir doesn't check that the items of %[2]s get invoiced",
 			l.New, l.Old)
 		p.Lane = l.Old
 	}

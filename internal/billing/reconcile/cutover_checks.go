@@ -48,16 +48,23 @@ func (in Inspector) checkCutovers(ctx context.Context, cases *problem.Found) err
 		return err
 	}
 	for _, p := range parted {
-		found := cases.Add(cutover.EdgesChanged, "put back the edge at that time if it was right; otherwise check the tenant's invoice, and correct it at the provider",
-			"edges have changed after a cutover, so max or unique may be billed twice or in part: the reporter changes within %s, such as that of %s for %s at %s",
-			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, p.At.UTC().Format(time.RFC3339))
+		found := cases.Add(cutover.EdgesChanged,
+			"if a billing period really began at that time, put that boundary back into weir.edges. "+
+				"Otherwise check the tenant's invoice, and correct it at the provider",
+			"billing periods have changed after a cutover, which now falls in the middle of %s, so a max or unique meter may "+
+				"be billed twice or only in part. One example is the meter %s of tenant %s at %s",
+			units.Plural(int(p.Of), "billing period"), p.Meter, p.TenantKey, units.Time(p.At))
 		found.Subject = problem.Subject{Meter: p.Meter, Tenant: p.TenantKey}
 	}
 	late, err := cutover.ReadOverdue(ctx, in.DB, overdueFor, 1)
 	for _, o := range late {
-		found := cases.Add(cutover.LateUsage, "weir usage compare lists it, and shows whether the provider has it; if not, either report it with the old job or enqueue it, unless somebody has done so: this notice stays afterwards",
-			"usage from before a cutover has arrived after it, in %s, such as %s of %s for %s at %s: weir doesn't bill it, and the old job may have missed it",
-			units.Plural(int(o.Of), "window"), o.Amount, o.Meter, o.TenantKey, o.From.UTC().Format(time.RFC3339))
+		found := cases.Add(cutover.LateUsage,
+			"run weir usage compare, which lists this usage and shows whether the provider has it. If the provider lacks it, "+
+				"either report it with the old job or enqueue it, unless somebody already has. This notice stays even after "+
+				"you have done that",
+			"usage from before a cutover was recorded only after the cutover, in %s, such as %s of %s for tenant %s at %s. "+
+				"weir doesn't bill that usage, and your old reporting job may have missed it",
+			units.Plural(int(o.Of), "window"), o.Amount, o.Meter, o.TenantKey, units.Time(o.From))
 		found.Subject = problem.Subject{Meter: o.Meter, Tenant: o.TenantKey}
 		found.Amount = fmt.Sprint(o.Amount)
 	}
@@ -66,7 +73,7 @@ func (in Inspector) checkCutovers(ctx context.Context, cases *problem.Found) err
 
 func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watches []reporters.Watch) {
 	if shadow, is := s.Shadow(now); is {
-		cases.Add(cutover.InShadow, "weir usage cutover shows who bills what", "%v", shadow)
+		cases.Add(cutover.InShadow, "weir usage cutover shows which usage weir bills, and which your old job does", "%v", shadow)
 	}
 	unwatched := ""
 	for _, c := range s.Holding(now) {
@@ -79,37 +86,50 @@ func checkSchedule(cases *problem.Found, s cutover.Schedule, now time.Time, watc
 		}
 	}
 	if unwatched != "" {
-		cases.Add(cutover.Unwatched, "relays do that in each round of reconciliation, if that is on and the provider has sums",
+		cases.Add(cutover.Unwatched,
+			"run a relay with reconcile.enabled, which compares them regularly if the provider offers hourly sums",
 			"no relay has compared meter %s in lane %s with what other jobs report", s.Meter, unwatched)
 	}
 }
 
 func checkWatch(cases *problem.Found, w reporters.Watch) {
 	if k := w.Example; k != nil {
-		found := cases.Add(cutover.TwoReporters, "stop that job; weir usage compare lists the hours. Take its usage back at the provider, or accept it with weir reconcile --acknowledge",
-			"another job still reports to lane %s after the cutover, so customers pay twice: in %s so far, such as %s on %s at %s",
-			w.Lane, units.Plural(int(w.Doubled), "hour"), k.Customer, k.Meter, k.Hour.UTC().Format(time.RFC3339))
+		found := cases.Add(cutover.TwoReporters,
+			"stop the other job. Then take its usage back at the provider, for the hours that weir usage compare lists, "+
+				"or accept that usage with weir reconcile --acknowledge",
+			"another job still reports usage to the provider of lane %s after weir has taken over, so customers pay twice. "+
+				"That has happened in %s so far, for example for customer %s on the meter %s at %s",
+			w.Lane, units.Plural(int(w.Doubled), "hour"), k.Customer, k.Meter, units.Time(k.Hour))
 		found.Subject = problem.Subject{Meter: k.Meter, Customer: k.Customer}
 	}
 	if len(w.Unlike) > 0 {
-		cases.Add(cutover.DatabasesDiffer, "run weir usage cutover --spread",
-			"the cutovers in %s aren't those of the first database, so usage may be billed twice or not at all", strings.Join(w.Unlike, ", "))
+		cases.Add(cutover.DatabasesDiffer,
+			"run weir usage cutover --spread, which copies the first database's cutovers to the others",
+			"the cutovers in %s differ from those in the first database, so usage may be billed twice or not at all",
+			strings.Join(w.Unlike, ", "))
 	}
 	switch {
 	case w.Error != "":
-		found := cases.Add(cutover.WatchFails, "check the lane's key and the provider's status page; meanwhile, weir doesn't notice what other jobs report", "lane %s can't compare its meters with cutovers: %s", w.Lane, w.Error)
+		found := cases.Add(cutover.WatchFails,
+			"check the lane's API key and the provider's status page. Meanwhile, weir won't notice if another job reports "+
+				"the same usage", "lane %s can't check what other jobs report on the meters that have a cutover: %s",
+			w.Lane, w.Error)
 		found.Lane = w.Lane
 	case w.Series > 0 && w.Age > 3*w.Interval+time.Minute:
-		cases.Add(cutover.WatchOverdue, "run a relay that reconciles; until then, weir doesn't notice what other jobs report",
-			"lane %s hasn't compared its meters with cutovers for %s", w.Lane, units.Age(w.Age))
+		cases.Add(cutover.WatchOverdue,
+			"run a relay with reconcile.enabled. Until then, weir won't notice if another job reports the same usage",
+			"lane %s hasn't checked for %s what other jobs report on the meters that have a cutover", w.Lane, units.Age(w.Age))
 	case w.Seen < w.Series:
-		cases.Add(cutover.Sampled, "weir usage compare looks at more; relays do with a higher reconcile.read_allowance",
-			"lane %s compares a sample with what other jobs report: %d of %d pairs of customer and meter haven't had their turn", w.Lane, w.Series-w.Seen, w.Series)
+		cases.Add(cutover.Sampled,
+			"to check more now, run weir usage compare. To have relays check more, raise reconcile.read_allowance",
+			"lane %s compares only a sample of its usage with what other jobs report: %d of %d pairs of customer and meter "+
+				"haven't been compared yet", w.Lane, w.Series-w.Seen, w.Series)
 	}
 	if len(w.Differ) > 0 {
 		s := w.Differ[0]
 		found := cases.Add(cutover.ShadowDiffers, "weir usage compare lists the hours; find out which side is right before the cutover",
-			"in shadow mode, weir's count differs from the sums of lane %s for at least %s: %s on %s has %s in weir, and %s at the provider",
+			"in shadow mode, weir's count differs from what the provider of lane %s has, for at least %s. For example, "+
+				"customer %s on the meter %s has %s in weir, and %s at the provider",
 			w.Lane, units.Plural(len(w.Differ), "customer"), s.Customer, s.Meter, s.Weir, s.Provider)
 		found.Subject = problem.Subject{Meter: s.Meter, Customer: s.Customer}
 	}

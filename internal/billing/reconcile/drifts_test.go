@@ -170,7 +170,7 @@ func TestCandidatesNeedMoreThanAValue(t *testing.T) {
 		r.send(usage{"cus_1", "tokens", "5", minute}, usage{"cus_1", "tokens", "5", 2 * minute})
 		r.lose(usage{"cus_1", "tokens", "5", 3 * minute})
 		r.round()
-		if d := r.drift(); !strings.Contains(d.Why, "3 items would explain it equally: it can't be told which") {
+		if d := r.drift(); !strings.Contains(d.Why, "3 items could each explain") {
 			t.Errorf("got %+v", d)
 		}
 	})
@@ -179,7 +179,7 @@ func TestCandidatesNeedMoreThanAValue(t *testing.T) {
 		r.send(usage{"cus_1", "calls", "5", minute}, usage{"cus_1", "calls", "6", minute})
 		r.lose(usage{"cus_1", "calls", "7", minute})
 		r.round()
-		if d := r.drift(); !strings.Contains(d.Why, "can't be told which") {
+		if d := r.drift(); !strings.Contains(d.Why, "can't tell which") {
 			t.Errorf("got %+v", d)
 		}
 	})

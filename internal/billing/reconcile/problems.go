@@ -38,7 +38,7 @@ var (
 	InvoicesBehind = verification.Declare(problem.Kind{Code: "unverified.invoices_behind", Severity: problem.Ticket,
 		Title: "Invoices aren't compared"})
 	SumsBehind = verification.Declare(problem.Kind{Code: "unverified.sums_behind", Severity: problem.Ticket,
-		Title: "Hourly sums don't keep up"})
+		Title: "Checking hourly sums has fallen behind"})
 	ConfirmationBehind = verification.Declare(problem.Kind{Code: "unverified.confirmation_behind", Severity: problem.Ticket,
 		Title: "Invoiced items aren't confirmed"})
 	LaneRenamed = problem.Topic{Check: "health"}.Declare(problem.Kind{Code: "unchecked.lane_name", Severity: problem.Ticket,
@@ -78,33 +78,38 @@ func (f *Findings) Cases(provider string, most int64, now time.Time) (all []prob
 	}
 	if f.Dropped > 0 {
 		p := EventsDropped.New(
-			"Its reports don't lead to single items. `weir reconcile --apply` finds the hours that lack usage.",
-			"Stripe has dropped %s after accepting.", units.Agreeing(f.Dropped, "event", "events"))
+			"Stripe's error reports don't say which events. Run `weir reconcile --apply` to find the hours in which Stripe "+
+				"lacks usage.",
+			"Stripe accepted %s and dropped that usage afterwards, so it isn't billed.",
+			units.Agreeing(f.Dropped, "event", "events"))
 		all = append(all, patient(p, f.DroppedSince, now, sumsCatchUp))
 	}
 	if len(f.Unvouched) > 0 {
 		all = append(all, Streamed.New(
-			"Relays compare them with Stripe's sums once their hour is over. Those that it lacks then wait in `weir queue`, "+
-				"for `weir replace`. Don't send them again before.",
-			"%s They took its stream just before it refused a single call.", f.MayBeDropped()))
+			"Don't send them again yet. Relays check them against Stripe's sums once their hour is over. "+
+				"Items that Stripe lacks then appear in `weir queue`, and you send those again with `weir replace`.",
+			"%s They went through Stripe's meter event stream, which accepts any event, just before Stripe's regular API "+
+				"refused an event for the same meter or customer.", f.MayBeDropped()))
 	}
 	for _, r := range f.ReportsRefused {
-		severity, effect := problem.Note, "So its items wait for single calls, instead of taking the stream."
+		severity, effect := problem.Note,
+			"So weir sends the lane's items through Stripe's regular API only, and not through the faster meter event stream."
 		if r.Needed {
-			severity, effect = problem.Warning, "So only the sums and the invoices show which events Stripe drops."
+			severity, effect = problem.Warning,
+				"So if Stripe drops an event, weir notices that only later, from hourly sums or the invoice."
 		}
 		all = append(all, ReportsUnread.New(
 			"Give the key the permission to read events, or use a secret key. Relays notice that by themselves.",
-			"The key of lane `%s` may not read Stripe's error reports. %s", r.Lane, effect).In(r.Lane).As(severity))
+			"The API key of lane `%s` isn't allowed to read Stripe's error reports. %s", r.Lane, effect).In(r.Lane).As(severity))
 	}
 	return all
 }
 
 func (f *Findings) differingHours(provider string, most int64) problem.Case {
 	var examples strings.Builder
-	next := "Run `weir reconcile list` to see which."
+	next := "Run `weir reconcile list` to see the customers and hours."
 	for i, d := range f.Oldest {
-		who := []string{"In one, " + provider, "; in another, it"}[i]
+		who := []string{"In one hour, " + provider, "; in another, it"}[i]
 		if f.Differ == 1 {
 			who = provider
 		}
@@ -116,10 +121,10 @@ func (f *Findings) differingHours(provider string, most int64) problem.Case {
 		case d.Surplus.IsNegative():
 			examples.WriteString(who + " lacks " + amount)
 		default:
-			examples.WriteString(who + " has " + amount + " more")
+			examples.WriteString(who + " has " + amount + " more than weir sent")
 		}
 	}
-	hours := units.Agreeing(f.Differ, "hour differs", "hours differ")
+	hours := units.Agreeing(f.Differ, "hour of sent usage differs", "hours of sent usage differ")
 	if f.Differ >= most {
 		hours = "At least " + hours
 	}
@@ -166,7 +171,7 @@ func (r *Reconciler) Verifying(required bool) *Verifying {
 
 // Problem returns the case of a lane whose latest round has failed.
 func (v *Verifying) Problem(lane, provider string, now time.Time) problem.Case {
-	fix := "weir tries again by itself. If this lasts, check the lane's key and the provider's status page."
+	fix := "weir tries again by itself. If this lasts, check the lane's API key and the provider's status page."
 	if v.Denied {
 		fix = "Grant the permission, or set `reconcile.enabled` to false."
 	}

@@ -240,6 +240,7 @@ SELECT EXISTS (SELECT FROM weir.reconcilers WHERE exporter = $1 AND next_pass_at
 	if recent {
 		return nil
 	}
-	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: start one, or see its log",
+	return cmp.Or(err, fmt.Errorf("%w lately by the relays of database %s, which compare the total of all databases: start a "+
+		"relay for that database, or see that relay's log",
 		ErrNotCompared, r.lane.Config.Databases[0].Label))
 }

@@ -91,7 +91,8 @@ func logCleared(log *slog.Logger, done sums.Cleared) {
 		log.Info("the provider's sums have the amount of these items from before the failover; not sending them", "items", done.Credited)
 	}
 	if done.Uncertain > 0 {
-		log.Error("old items are uncertain, since the provider's sums don't clear them", "items", done.Uncertain, "hint", "run weir doctor",
+		log.Error("old items are now uncertain, since the provider's sums don't rule out that they were already sent", "items",
+			done.Uncertain, "hint", "run weir doctor",
 			"problem", "old")
 	}
 }

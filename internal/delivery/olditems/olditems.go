@@ -100,12 +100,14 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	}
 	used := func() time.Time { at, _ := usage(); return at }
 	age := k.ageIn(machine.Home{Absent: it.Absent, LostUntil: it.LostUntil})
-	why := "another copy of the database or another job may have sent it, and the provider may not recognise it"
+	why := "another copy of the database or another job may already have sent this item, and the provider may not recognise a " +
+		"repeat, so sending it could bill it twice"
 	if !age.Old(age.Exposed(it, used), it.ClaimedAt) {
 		if !age.LostRoute(it, used) {
 			return exporter.Outcome{}, false
 		}
-		why = "the database may have lost the commit by which it went to the provider's stream, and a single call could bill it again"
+		why = "this item may already have gone to the provider's meter event stream before the database lost commits, " +
+			"so sending it through the regular API could bill it twice"
 	}
 	if _, bills := usage(); !bills { // the exporter refuses it, or it cancels another item
 		return exporter.Outcome{}, false

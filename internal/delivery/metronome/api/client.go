@@ -19,6 +19,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/redact"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/transmit"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // Client reaches one environment of Metronome. It is safe for concurrent use.
@@ -85,7 +86,8 @@ const maxBody = 32 << 20
 // Do makes one request, and decodes the response. After a 429 it refuses the same path itself for as long as was asked.
 func (c *Client) Do(ctx context.Context, r Request, into any) error {
 	if wait := c.limitedFor(r.Path); wait > 0 {
-		return &RefusedError{r.Path, http.StatusTooManyRequests, fmt.Sprintf("too many requests: try again in %v", wait.Round(time.Second))}
+		return &RefusedError{r.Path, http.StatusTooManyRequests, fmt.Sprintf("too many requests: try again in %s",
+			units.Age(wait.Round(time.Second)))}
 	}
 	if spend, ok := ctx.Value(meterKey{}).(func() error); ok {
 		if err := spend(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/machine"
 )
 
@@ -42,7 +43,8 @@ func (e *Environment) read(item *machine.Item) (Event, *payload.Problem) {
 		return Event{}, p
 	}
 	if _, taken := u.Dimensions["value"]; taken {
-		return Event{}, payload.Problemf("dimensions_invalid", "dimensions has the key value, which is the property for the usage itself: rename it")
+		return Event{}, payload.Problemf("dimensions_invalid",
+			"a dimension is named value, but weir sends the quantity in the property of that name: rename the dimension")
 	}
 	properties := map[string]string{"value": u.Value}
 	maps.Copy(properties, u.Dimensions)
@@ -57,7 +59,8 @@ func (e *Environment) Prepare(ctx context.Context, item *machine.Item, windows m
 	}
 	if age := item.ClaimedAt.Sub(v.Timestamp); age > past || age < -ahead {
 		return v, payload.Problemf("timestamp_window",
-			"the usage is of %s: Metronome takes it for less than 34 days, and less than a day ahead", v.Timestamp.Format(time.RFC3339))
+			"the usage is dated %s, but Metronome only accepts usage that is less than 34 days old, and less than a day ahead",
+			units.Time(v.Timestamp))
 	}
 	if item.SubjectKind != windowKind {
 		return v, nil
@@ -80,13 +83,18 @@ func (e *Environment) admit(item *machine.Item, f payload.Fields) *payload.Probl
 	case item.Mode != e.mode:
 		return payload.Problemf("mode_mismatch", "the item is for mode %q, the lane is for %q", item.Mode, e.mode)
 	case item.Account != "":
-		return payload.Problemf("account_mismatch", "the item is for %s, and the lane only knows its token's account: replace it with one that names none", item.Account)
+		return payload.Problemf("account_mismatch",
+			"the item names the account %s, but this lane can only send to its token's account: replace the item with one "+
+				"that names no account", item.Account)
 	case item.SubjectKind == payload.Adjustment || f.Get("cancel") != nil:
 		return payload.Problemf("cancel_unsupported", "Metronome can't cancel an event: abandon the item, and enqueue a negative value unless the bill is corrected already")
 	case f.Get("original") != nil && f.Get("original_state") == nil:
-		return payload.Problemf("original_unchecked", "the lane doesn't look whether the original was billed: if it was, replace the item with one whose original_state is billed")
+		return payload.Problemf("original_unchecked",
+			"this lane can't check whether the event that this item corrects was billed: if it was, "+
+				"replace the item with one whose original_state is billed")
 	case f.Get("meter") == nil:
-		return payload.Problemf("no_meter", "meter is missing: need the event type; the lane maps no features")
+		return payload.Problemf("no_meter",
+			"meter is missing: set it to Metronome's event type, since this lane doesn't map features to meters")
 	case f.Get("customer") == nil:
 		return payload.Problemf("no_customer", "customer is missing: need the id of Metronome's customer, or an ingest alias")
 	}

@@ -177,31 +177,36 @@ func (f *fit) issues() (all []Issue) {
 	add := func(severity exporter.Severity, code, fix, format string, args ...any) {
 		all = append(all, Issue{exporter.Finding{Severity: severity, What: fmt.Sprintf(format, args...), Fix: fix}, code, f.event})
 	}
-	right := fmt.Sprintf("a billable metric for the event type %s with the aggregation %s of the property value", f.event, f.aggregation)
-	const fromThen = ", and counts only the events that arrive after that"
+	right := fmt.Sprintf("a billable metric for the event type %s with the aggregation %s of the property `value`",
+		f.event, f.aggregation)
+	const fromThen = ", and counts only the events that arrive after you create it"
 	switch {
 	case f.miscounted():
 		add(exporter.Error, WrongFormula, "bill "+right+" instead", "%s", f.miscounts())
 	case !f.billed() && len(f.sql) > 0:
-		add(exporter.Warning, "meter_sql", "create "+right+": it needs no product"+fromThen,
-			"only SQL may bill the events %s (%s): weir can't check that, nor confirm their items", f.event, names(f.sql))
+		add(exporter.Warning, "meter_sql", "create "+right+". That metric needs no product"+fromThen,
+			"events of the type %s can only be billed by a metric that is defined in SQL (%s). weir can't check such a "+
+				"metric, so it can't confirm their items", f.event, names(f.sql))
 	case !f.billed() && len(f.blind) > 0:
-		add(exporter.Error, "meter_filters", "give the meter the dimensions that they ask for, or bill "+right,
-			"the property filters of %s drop all events %s, so they aren't billed", names(f.blind), f.event)
+		add(exporter.Error, "meter_filters", "give the meter the dimensions that the filters ask for, or bill "+right,
+			"the property filters of %s drop all events of the type %s, so those events aren't billed", names(f.blind), f.event)
 	case !f.billed():
-		add(exporter.Error, "meter_unknown", "create "+right+": it bills only the events that arrive after that",
-			"no billable metric matches the events %s, so they aren't billed", f.event)
+		add(exporter.Error, "meter_unknown", "create "+right+". That metric bills only the events that arrive after you create it",
+			"no billable metric matches events of the type %s, so they aren't billed", f.event)
 	case len(f.parts()) == 0:
-		add(exporter.Warning, "meter_filters", "create "+right+", without other filters: it needs no product"+fromThen,
-			"the property filters of %s overlap, so weir can't confirm the events %s", names(f.partial), f.event)
+		add(exporter.Warning, "meter_filters", "create "+right+", without other filters. That metric needs no product"+fromThen,
+			"the property filters of %s overlap, so weir can't confirm events of the type %s", names(f.partial), f.event)
 	case len(f.whole) == 0:
-		add(exporter.Warning, "meter_filters", "check that the filters cover all values: an hour with others differs",
-			"only events %s that pass the property filters of %s are billed", f.event, names(f.partial))
+		add(exporter.Warning, "meter_filters",
+			"check that the filters cover all values. Otherwise some usage isn't billed, and weir reports that its hour differs",
+			"events of the type %s are billed only if they pass the property filters of %s", f.event, names(f.partial))
 	case f.parts()[0].ArchivedAt != nil:
-		add(exporter.Warning, "meter_inactive", "before you add a product, create "+right, "%s is archived: it bills only through the products that it has", names(f.parts()[:1]))
+		add(exporter.Warning, "meter_inactive", "before you add a product, create "+right,
+			"%s is archived, so it bills only through the products that already use it", names(f.parts()[:1]))
 	}
 	if !f.miscounted() && len(f.other) > 0 {
-		add(exporter.Warning, "meter_other", "make sure that no product bills it, or archive it", "%s", f.miscounts())
+		add(exporter.Warning, "meter_other", "make sure that no product uses that metric, or archive the metric", "%s",
+			f.miscounts())
 	}
 	return all
 }
@@ -212,7 +217,8 @@ func (f *fit) miscounts() string {
 	if m.Key != "" {
 		has += " of " + m.Key
 	}
-	return fmt.Sprintf("Metronome's billable metric %q takes the %s, and the windows that are sent as %s need the %s of value", m.Name, has, f.event, f.aggregation)
+	return fmt.Sprintf("Metronome's billable metric %q takes the %s, but the usage that weir sends as %s needs the %s of the "+
+		"property `value`", m.Name, has, f.event, f.aggregation)
 }
 
 func names(metrics []api.Metric) string {

@@ -35,7 +35,8 @@ func (r Records) Measures(ctx context.Context) (map[string]Measure, error) {
 			}
 		}
 		if m.SQL != "" || len(takes) != 1 || events[meters[takes[0]].ID] > 1 {
-			all[m.ID] = Measure{Skip: fmt.Sprintf("the billable metric %q has SQL, or a metric counts its events together with others", m.Name)}
+			all[m.ID] = Measure{Skip: fmt.Sprintf("the billable metric %q is defined in SQL, or its event type is counted "+
+				"together with other event types", m.Name)}
 			continue
 		}
 		f, is := r.e.catalog.fit(takes[0], "SUM", "LATEST", "COUNT"), func(o api.Metric) bool { return o.ID == m.ID }

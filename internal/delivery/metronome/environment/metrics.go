@@ -84,7 +84,7 @@ func (c *catalog) admit(ctx context.Context, event string) *payload.Problem {
 	}
 	if !f.miscounted() {
 		return payload.Problemf("meter_unknown",
-			"no billable metric takes the events %s: correct the name, or create one with a price", event)
+			"no billable metric counts events of the type %s: correct the name, or create a metric with a price", event)
 	}
 	return payload.Problemf(WrongFormula, "%s: replace the metric, then requeue", f.miscounts())
 }
@@ -109,8 +109,9 @@ func (e *Environment) Inspect(ctx context.Context) (issues []Issue, err error) {
 			}
 		case u.Aggregate == "last" || other.Aggregate == "last":
 			issues = append(issues, Issue{exporter.Finding{
-				Severity: exporter.Error, Fix: "give each an event of its own",
-				What: fmt.Sprintf("usage.meters.%s and %s are both sent as %s, and a level can't share an event type", other.Name, u.Name, u.Event),
+				Severity: exporter.Error, Fix: "give each of the two meters an event type of its own",
+				What: fmt.Sprintf("usage.meters.%s and %s are both sent as %s, but a meter that bills its latest value can't "+
+					"share an event type", other.Name, u.Name, u.Event),
 			}, "meter_shared", u.Event})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/metronome/api"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
@@ -94,7 +95,7 @@ func (r Records) Details(ctx context.Context, of lane.SummaryRequest) (d lane.De
 	case customer == nil:
 		return d, fmt.Errorf("%w: Metronome has no customer with this id or ingest alias", lane.ErrUnknown)
 	case customer.ArchivedAt != nil && customer.ArchivedAt.Before(of.To):
-		return d, fmt.Errorf("%w: Metronome's customer was archived at %s", lane.ErrUnknown, customer.ArchivedAt.UTC().Format(time.RFC3339))
+		return d, fmt.Errorf("%w: Metronome's customer was archived at %s", lane.ErrUnknown, units.Time(*customer.ArchivedAt))
 	}
 	d.Aliases = slices.DeleteFunc(append(customer.Aliases, customer.ID), func(name string) bool { return name == of.Customer })
 	d.Sums, err = r.hours(ctx, customer.ID, strings.Split(of.Meter.ID, ","), of.From, of.To)
@@ -138,7 +139,7 @@ func (r Records) hours(ctx context.Context, customer string, metrics []string, f
 		hour := row.From.Unix()
 		place := fmt.Sprint(row.Metric, " ", hour)
 		if row.Customer != customer || !slices.Contains(metrics, row.Metric) || hour%3600 != 0 || row.To.Sub(row.From) > time.Hour || seen[place] {
-			return nil, api.Unexpected(sumsPath, "the sum from %s wasn't asked for, or is there twice", row.From.Format(time.RFC3339))
+			return nil, api.Unexpected(sumsPath, "the sum from %s wasn't asked for, or is there twice", units.Time(row.From))
 		}
 		if seen[place] = true; !row.From.Before(from) && row.From.Before(to) && !row.Value.IsZero() {
 			sums[hour] = sums[hour].Add(row.Value.Decimal)

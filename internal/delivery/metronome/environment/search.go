@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/metronome/api"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/proof"
@@ -82,13 +83,14 @@ func (found result) compare(ev Event) lane.Found {
 	switch {
 	case !same || !there:
 		kept := fmt.Sprintf("%s for %s on %s at %s", value, payload.Clip([]byte(found.CustomerID)), payload.Clip([]byte(found.EventType)),
-			found.Timestamp.UTC().Format(time.RFC3339))
+			units.Time(found.Timestamp))
 		if dimensions.String() != "" {
 			kept += " with " + payload.Clip([]byte(dimensions.String()[1:]))
 		}
 		return lane.Found{Verdict: proof.CannotTell, Kept: kept, Elsewhere: !there,
 			Value: decimal.NullDecimal{Decimal: value.Decimal, Valid: found.Properties != nil},
-			Why:   "Metronome has its identifier with other content, and keeps that: " + kept + ". Recover it as accepted, then see weir reconcile for what is left to correct"}
+			Why: "Metronome already has a different event with this identifier: " + kept +
+				". Recover the item as accepted, then see weir reconcile for what is left to correct"}
 	case found.Properties == nil:
 		return lane.Found{}
 	}

@@ -112,7 +112,7 @@ func (a *Account) inspect(ctx context.Context) ([]Meter, []Issue, error) {
 	issues = append(issues, a.checkMeters(meters)...)
 	if refusal := a.config.Stream(ctx); refusal != "" {
 		issues = append(issues, Issue{
-			Error, "stream_refused", "", "Stripe gives no session of the meter event stream: " + refusal,
+			Error, "stream_refused", "", "Stripe refuses to open a session of the meter event stream: " + refusal,
 			"switch the stream off, or use a key and a mode that may use it",
 		})
 	}
@@ -131,7 +131,8 @@ func (a *Account) checkAccount(ctx context.Context) ([]Issue, error) {
 	case errors.As(err, &refused):
 		return []Issue{{
 			Warning, "account_unknown", "",
-			fmt.Sprintf("Stripe doesn't say whose key this is (HTTP %d), so it may not be that of %s", refused.Status, a.config.Account),
+			fmt.Sprintf("Stripe doesn't say whose key this is (HTTP %d), so weir can't check that it belongs to the account %s",
+				refused.Status, a.config.Account),
 			"give the key read access to the account, or compare by hand",
 		}}, nil
 	case err != nil:
@@ -139,7 +140,7 @@ func (a *Account) checkAccount(ctx context.Context) ([]Issue, error) {
 	case own != a.config.Account:
 		return []Issue{{
 			Error, "account_mismatch", "", fmt.Sprintf("the key belongs to %s, and %s is configured", own, a.config.Account),
-			"use the key of the configured account, or set connect if it is connected to the key's",
+			"use the key of the configured account, or set connect if that is a connected account of the key's account",
 		}}, nil
 	}
 	a.own.Store(&own)
@@ -205,12 +206,15 @@ func (a *Account) checkMeter(m Meter) []Issue {
 			"check the URL: this seems not to be Stripe")
 	}
 	if has, sent := m.keys(), keys.WithDefaults(); has != sent {
-		add(severity, "meter_keys", fmt.Sprintf("it reads customer and value from %q and %q, events are sent with %q and %q",
-			has.CustomerKey, has.ValueKey, sent.CustomerKey, sent.ValueKey), "configure the meter's own payload keys")
+		add(severity, "meter_keys", fmt.Sprintf("it reads the customer and the value from the payload keys %q and %q, "+
+			"but weir sends them as %q and %q",
+			has.CustomerKey, has.ValueKey, sent.CustomerKey, sent.ValueKey),
+			"configure weir to send the payload keys that the meter reads")
 	}
 	if m.Window != "" && a.Needs(m.Event) == "" { // otherwise checkUsage reports it
-		add(severity, "meter_preaggregated", fmt.Sprintf("of all events in one %s it counts only the latest", m.Window),
-			"use a meter without event_time_window: items add up, they don't replace each other")
+		add(severity, "meter_preaggregated", fmt.Sprintf("it counts only the latest event of each %s, "+
+			"so the other events aren't billed", m.Window),
+			"use a meter without event_time_window, since weir's events must be added up")
 	}
 	return issues
 }

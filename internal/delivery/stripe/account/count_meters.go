@@ -96,8 +96,9 @@ func (a *Account) checkCounting(m Meter) []Issue {
 	return []Issue{{
 		Severity: Error, Code: IgnoresValues, Meter: m.Event,
 		Detail: "it has the formula count, so it bills each event as 1, but it gets events with other values",
-		Hint: fmt.Sprintf("if that is meant, add `count_meters: [%s]` to the lane's `stripe` settings, and restart the relays; "+
-			"otherwise move to a meter with the formula sum, by docs/billing/cutover.md#your-stripe-meter, and bill by "+
-			"hand what the events so far have lacked", m.Event),
+		Hint: fmt.Sprintf("if each event is meant to count as 1, add `count_meters: [%s]` to the lane's `stripe` settings, "+
+			"and restart the relays. Otherwise move to a meter with the formula sum (see "+
+			"docs/billing/cutover.md#your-stripe-meter), and bill by hand the usage that this meter has missed so far",
+			m.Event),
 	}}
 }

@@ -65,13 +65,15 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 	if p := m.Problem(ev.Meter, ev.Keys); p != nil || !needsFormula(ev) {
 		return p
 	}
-	const another = "replace it (docs/billing/cutover.md#your-stripe-meter if it has subscribers), then requeue"
+	const another = "replace the meter (see docs/billing/cutover.md#your-stripe-meter), then requeue"
 	switch {
 	case ev.Aggregate != "" && m.Formula != FormulaFor(ev.Aggregate):
-		return payload.Problemf("meter_formula", "meter %q has the formula %s, and the windows of aggregate %s need %s: %s",
+		return payload.Problemf("meter_formula",
+			"meter %q has the formula %s, but usage with the aggregate %s needs the formula %s: %s",
 			ev.Meter, m.Formula, ev.Aggregate, FormulaFor(ev.Aggregate), another)
 	case ev.Window && m.Formula == "count":
-		return payload.Problemf("meter_formula", "meter %q has the formula count, and would bill a whole window as 1: %s", ev.Meter, another)
+		return payload.Problemf("meter_formula", "meter %q has the formula count, and would bill a whole sum of usage as 1: %s",
+			ev.Meter, another)
 	case !ev.Window && m.Formula != "sum":
 		return payload.Problemf("meter_formula", "meter %q has the formula %s, so the value %s would take nothing back: "+
 			"abandon this item, and cancel the original or correct the invoice", ev.Meter, m.Formula, ev.Value)
@@ -83,17 +85,19 @@ func (m *Meter) Refuses(ev *payload.Event) *payload.Problem {
 func (m *Meter) Unfit(u Use) (why, fix string) {
 	fix = "a Stripe meter can't be changed, so move to a new one at a renewal, with the steps in docs/billing/cutover.md#your-stripe-meter"
 	if m.Formula == "count" && m.Window == "" && (u.Aggregate == "count" || u.Aggregate == "sum") {
-		fix = "use a meter with the formula sum: if this one has billed nothing yet, deactivate it, create one with the same " +
-			"event name, and change each subscription to a price on that, without proration, after which weir names the " +
-			"usage from before the change; otherwise move to a new one at a renewal, with the steps in " +
-			"docs/billing/cutover.md#your-stripe-meter; only if each row is meant to be billed as 1, whatever its value, " +
-			"keep the meter, and send an event for each row as that page shows"
+		fix = "use a meter with the formula sum. If this meter has billed nothing yet, deactivate it, " +
+			"create a new one with the same event name, and change each subscription to a price on the new meter, " +
+			"without proration. weir then reports the usage from before the change. Otherwise move to a new meter at a " +
+			"renewal, with the steps in docs/billing/cutover.md#your-stripe-meter. Keep this meter only if each row " +
+			"is meant to be billed as 1, whatever its value, and then send an event for each row, as that page shows"
 	}
 	switch need := FormulaFor(u.Aggregate); {
 	case m.Formula != need:
-		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s has the formula %s, and the windows of aggregate %s need %s", u.Name, m.Event, m.Formula, u.Aggregate, need), fix
+		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s has the formula %s, but usage with the aggregate %s needs "+
+			"the formula %s", u.Name, m.Event, m.Formula, u.Aggregate, need), fix
 	case m.Window != "":
-		return fmt.Sprintf("usage.meters.%s: of all events in one %s Stripe's meter %s counts only the latest", u.Name, m.Window, m.Event), fix
+		return fmt.Sprintf("usage.meters.%s: Stripe's meter %s counts only the latest event of each %s",
+			u.Name, m.Event, m.Window), fix
 	}
 	return "", ""
 }
@@ -115,8 +119,10 @@ func (a *Account) checkUsage(m Meter) (issues []Issue) {
 	}
 	if len(names) > 1 && m.Formula == "last" {
 		issues = append(issues, Issue{
-			Error, "meter_shared", m.Event, "it keeps one level for a customer, and gets those of " + strings.Join(names, " and "),
-			"give each of these usage.meters an event of its own",
+			Error, "meter_shared", m.Event,
+			"it bills only a customer's latest value, but gets values from each of " +
+				"weir's meters " + strings.Join(names, " and "),
+			"give each of these usage.meters a Stripe meter (event) of its own",
 		})
 	}
 	return issues

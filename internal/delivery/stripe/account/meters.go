@@ -33,9 +33,12 @@ func (m *Meter) Problem(name string, keys payload.MeterConfig) *payload.Problem 
 	case !m.Active:
 		return payload.Problemf("meter_inactive", "meter %q is deactivated: reactivate it, then requeue", name)
 	case m.Window != "":
-		return payload.Problemf("meter_preaggregated", "meter %q counts only the latest of all events in one %s: use one without event_time_window", name, m.Window)
+		return payload.Problemf("meter_preaggregated",
+			"meter %q counts only the latest event of each %s: use a meter without event_time_window", name, m.Window)
 	case m.keys() != keys:
-		return payload.Problemf("meter_keys", "meter %q reads %q and %q, the event would have %q and %q: configure the meter's keys, then requeue",
+		return payload.Problemf("meter_keys",
+			"meter %q reads the payload keys %q and %q, but weir would send %q and %q: configure weir to send the meter's "+
+				"keys, then requeue",
 			name, m.CustomerKey, m.ValueKey, keys.CustomerKey, keys.ValueKey)
 	}
 	return nil

@@ -43,5 +43,6 @@ func (a *Account) Same(ctx context.Context, client *api.Client) error {
 			return nil
 		}
 	}
-	return errors.New("it sees none of the account's meters, so it seems to belong to another one: restart weir if it is right")
+	return errors.New("it sees none of the account's meters, so it seems to belong to another account: restart weir if " +
+		"that is right")
 }

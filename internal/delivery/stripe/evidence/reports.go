@@ -14,6 +14,7 @@ import (
 	"github.com/weir-relay/weir/internal/base/payload"
 	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/base/strict"
+	"github.com/weir-relay/weir/internal/base/units"
 )
 
 // ErrorReport says which events failed after Stripe had accepted them.
@@ -50,7 +51,8 @@ func ParseEvent(body []byte, signature, secret string) (*sdk.ThinEvent, error) {
 		return nil, fmt.Errorf("%w: %s", ErrBadSignature, sanitize.Detail(err.Error()))
 	}
 	if signedAhead(signature, time.Now()) {
-		return nil, fmt.Errorf("%w: it is more than %v in the future by this machine's clock", ErrBadSignature, sdk.WebhookDefaultTolerance)
+		return nil, fmt.Errorf("%w: it is more than %s in the future by this machine's clock",
+			ErrBadSignature, units.Duration(sdk.WebhookDefaultTolerance))
 	}
 	var thin sdk.ThinEvent
 	if err := strict.Pick(body, &thin); err != nil {

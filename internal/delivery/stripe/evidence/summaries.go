@@ -16,6 +16,7 @@ import (
 	sdk "github.com/stripe/stripe-go/v82"
 
 	"github.com/weir-relay/weir/internal/base/payload"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/provider"
 	"github.com/weir-relay/weir/internal/delivery/stripe/account"
 	"github.com/weir-relay/weir/internal/delivery/stripe/api"
@@ -135,7 +136,8 @@ type SummaryPage struct {
 func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[int64]decimal.Decimal, error) {
 	const step = "read summaries"
 	if of.Meter.ID == "" || of.To.Sub(of.From) > lane.MaxHours*time.Hour {
-		return nil, fmt.Errorf("stripe: %s: meter %q, %v: need a meter and at most %d hours", step, of.Meter.ID, of.To.Sub(of.From), lane.MaxHours)
+		return nil, fmt.Errorf("stripe: %s: meter %q, %s: need a meter and at most %d hours",
+			step, of.Meter.ID, units.Duration(of.To.Sub(of.From)), lane.MaxHours)
 	}
 	query := url.Values{
 		"customer":              {of.Customer},
@@ -153,7 +155,8 @@ func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[in
 		return nil, denied(err)
 	}
 	if page.HasMore {
-		return nil, fmt.Errorf("stripe: %s: more than a page for %v: need one summary an hour", step, of.To.Sub(of.From))
+		return nil, fmt.Errorf("stripe: %s: more than a page for %s: need one summary an hour",
+			step, units.Duration(of.To.Sub(of.From)))
 	}
 	out := make(map[int64]decimal.Decimal, len(page.Data))
 	for _, s := range page.Data {

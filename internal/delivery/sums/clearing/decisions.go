@@ -45,7 +45,8 @@ func (c *clearance) await(requests []lane.Request) {
 			c.starved = true
 		}
 	}
-	c.giveUp(expiring, "it expires soon, and asking the provider would exceed reconcile.read_allowance")
+	c.giveUp(expiring, "this item will soon be too old to send, and asking the provider whether it already has the item would "+
+		"exceed reconcile.read_allowance")
 }
 
 // giveUp leaves the buckets of requests to a person.

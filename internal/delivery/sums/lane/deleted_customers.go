@@ -16,7 +16,7 @@ type deletions interface {
 const InquiriesAtOnce = 20
 
 // ErrInquiries is returned by the function of Inquiries once its requests are used up. Test with errors.Is.
-var ErrInquiries = errors.New("no request is left to ask about customers")
+var ErrInquiries = errors.New("weir has used up its allowance of requests for looking up customers")
 
 // Inquiries returns a function that takes a request from the allowance, up to most times, or returns ErrInquiries.
 func (l *Lane) Inquiries(ctx context.Context, most int) (spend func() error, err error) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
 )
 
@@ -34,7 +35,7 @@ func KeyOf(e *ledger.Entry) Key { return Series{e.Mode, e.Meter, e.Customer}.At(
 
 // Describe names a bucket, for people.
 func Describe(k Key) string {
-	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, k.Hour.Format(time.RFC3339))
+	return fmt.Sprintf("%s on %s, %s", k.Customer, k.Meter, units.Time(k.Hour))
 }
 
 // KeySQL is the condition for a row of a bucket, in a statement that gets the arguments of Lane.Args.

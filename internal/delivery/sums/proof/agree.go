@@ -59,7 +59,7 @@ func (h Hour) Compare() Comparison {
 	c.Expected = Nearest(numbers, c.Found)
 	if h.InFlight {
 		c.Agreement = InFlight
-		c.Why = "an item of the hour is on its way, or was finished just now: ask again " + h.later()
+		c.Why = "an item of this hour is still being sent, or was finished just now: compare again " + h.later()
 		c.Findings = cannotTell(len(h.Uncertain), c.Why)
 		return c
 	}
@@ -82,7 +82,7 @@ func (h Hour) later() string {
 	if h.Until.IsZero() {
 		return "once it has arrived"
 	}
-	return "after " + h.Until.Truncate(time.Second).Add(time.Second).Format(time.RFC3339)
+	return "after " + h.Until.Truncate(time.Second).Add(time.Second).UTC().Format(time.RFC3339)
 }
 
 // Sharpened returns the exact sum of the accepted items and some uncertain ones that Found stands for, or else Found.

@@ -53,11 +53,11 @@ func (h OldHour) judgeSum(s oldSums) OldFinding {
 	case s.hasNoSurplus(), s.isEmpty(), s.addsNothing(), s.othersMakeIt():
 		return OldFinding{Verdict: NotCounted}
 	case h.Moving && s.mayStillTell():
-		return OldFinding{Finding: finding(CannotTell, "%s; more of the hour is on its way", why), Later: true}
+		return OldFinding{Finding: finding(CannotTell, "%s; more items of this hour are still being sent", why), Later: true}
 	case s.containsThem():
 		return OldFinding{Verdict: Counted, Why: why}
 	case s.rising && s.surplus.IsPositive() && s.old.n == 1:
-		why += "; if a copy of the database has sent a part of it, recover it as accepted, and the rest shows as a drift"
+		why += "; if a database copy sent some of this item, recover it as accepted; the rest shows as a drift"
 	}
 	return OldFinding{Verdict: CannotTell, Why: why}
 }

@@ -80,11 +80,11 @@ type Obstacle string
 
 // The obstacles.
 const (
-	NotRawUsage     Obstacle = "its items in doubt don't come from raw usage"
-	SharedSum       Obstacle = "its sum also covers another name of the customer, or another database"
+	NotRawUsage     Obstacle = "the items that the failover left in doubt don't come from raw usage"
+	SharedSum       Obstacle = "the provider's sum also covers an alias of the customer, or another database"
 	HasUncertain    Obstacle = "it has uncertain items"
 	SearchFailed    Obstacle = "the search for its events has failed"
-	WasAcknowledged Obstacle = "somebody has acknowledged a surplus of it"
+	WasAcknowledged Obstacle = "somebody has acknowledged a surplus in this hour"
 	WasRepaired     Obstacle = "they have corrected it before, and the provider may not have counted that yet"
 	LacksTooMuch    Obstacle = "the provider lacks more than lost commits can explain, as when its sums are late"
 	LooksLate       Obstacle = "the provider lacks exactly the latest items, as when its sums are late"

@@ -108,11 +108,14 @@ func byCombinations(weights []decimal.Decimal, expected, found decimal.Decimal) 
 		case s.count == 0:
 			f = finding(CannotTell, "the provider has %s, weir sent %s, and no combination of the uncertain items makes up the difference", found, expected)
 		case s.inAll&bit != 0:
-			f = finding(Counted, "the provider has %s: the accepted items make %s, and the difference needs this item's %s", found, expected, weight)
+			f = finding(Counted, "the provider has %s, and the accepted items add up to %s; the difference must include "+
+				"this item's %s", found, expected, weight)
 		case s.inSome&bit == 0:
-			f = finding(NotCounted, "the provider has %s: the accepted items make %s, and this item's %s is not in the difference", found, expected, weight)
+			f = finding(NotCounted, "the provider has %s, and the accepted items add up to %s, so this item's %s wasn't counted",
+				found, expected, weight)
 		default:
-			f = finding(CannotTell, "the provider has %s, weir sent %s: the difference is possible with this item and without it", found, expected)
+			f = finding(CannotTell, "the provider has %s, and weir sent %s; the uncertain items can explain that difference "+
+				"both with this item and without it", found, expected)
 		}
 		findings = append(findings, f)
 	}
@@ -127,9 +130,11 @@ func byAllOrNone(weights []decimal.Decimal, expected, found decimal.Decimal) (fi
 	f := finding(CannotTell, "%d items are uncertain: too many to try their combinations", n)
 	switch {
 	case oneSign && Same(expected, found):
-		f = finding(NotCounted, "the provider has %s, exactly the accepted items: it has none of the %d uncertain ones", found, n)
+		f = finding(NotCounted, "the provider has %s, exactly the sum of the accepted items, "+
+			"so it has none of the %d uncertain ones", found, n)
 	case oneSign && Same(decimal.Sum(expected, weights...), found):
-		f = finding(Counted, "the provider has %s: the accepted items' %s and all of the %d uncertain ones", found, expected, n)
+		f = finding(Counted, "the provider has %s, which is the accepted items' %s plus all of the %d uncertain items",
+			found, expected, n)
 	}
 	return slices.Repeat([]Finding{f}, n), f.Verdict != NotCounted
 }
@@ -146,9 +151,10 @@ func byLatestLevel(items, latest []ledger.Event, expected, found decimal.Decimal
 	case Same(item.Value, expected):
 		return cannotTell(1, "the last value is the same with this item and without it"), true
 	case Same(item.Value, found):
-		return []Finding{finding(Counted, "the provider's last value is %s, this item's", found)}, true
+		return []Finding{finding(Counted, "the provider's last value is %s, which is this item's value", found)}, true
 	case Same(expected, found):
-		return []Finding{finding(NotCounted, "the provider's last value is %s, that of the item before it", found)}, false
+		return []Finding{finding(NotCounted, "the provider's last value is %s, which is the previous item's value", found)}, false
 	}
-	return cannotTell(1, fmt.Sprintf("the provider's last value is %s, neither this item's nor that of the one before", found)), false
+	return cannotTell(1, fmt.Sprintf("the provider's last value is %s, which is neither this item's value nor the "+
+		"previous item's", found)), false
 }

@@ -37,12 +37,14 @@ func (f *Comparison) Fingerprint(decision string) string {
 // Acknowledgeable returns why the provider's surplus in the bucket can't be acknowledged, or nil if it can.
 func (f *Comparison) Acknowledgeable() error {
 	if f.Status != proof.Differs || f.Side() != "provider" {
-		return fmt.Errorf("acknowledge: the provider's sum is not above weir's: use --missing for items that it lacks")
+		return fmt.Errorf("acknowledge: the provider's sum is not above weir's, so there is no surplus to accept: for items " +
+			"that the provider lacks, use --missing")
 	}
 	// Otherwise an uncertain item's usage would count as explained: the sum would prove that the item never arrived,
 	// and weir would send it again.
 	if n := len(f.Doubts); n > 0 {
-		return fmt.Errorf("acknowledge: %d uncertain items of this hour may be the provider's surplus: resolve them first", n)
+		return fmt.Errorf("acknowledge: %d uncertain items of this hour may explain why the provider has more than weir: "+
+			"resolve them first, with weir recover", n)
 	}
 	return nil
 }

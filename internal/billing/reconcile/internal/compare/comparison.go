@@ -112,7 +112,8 @@ func (f *Comparison) Verdicts() []Proven {
 			p.To = machine.Rejected
 		case mixed && !d.repeats:
 			p.Verdict = proof.CannotTell
-			p.Why = fmt.Sprintf("%s: the provider has %s, weir sent %s, and %d items are uncertain, of which it has some: look for their identifiers in its log of requests",
+			p.Why = fmt.Sprintf("%s: the provider has %s, weir sent %s, and only some of %d uncertain items have arrived: "+
+				"look for their identifiers in the provider's request log",
 				lane.Describe(f.Key), f.Found, f.Expected, len(bySum))
 		case d.Verdict == proof.Counted:
 			p.To = machine.Accepted

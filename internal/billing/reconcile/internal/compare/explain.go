@@ -62,7 +62,7 @@ func (f *Comparison) explain(ctx context.Context) error {
 		if n == maxCandidates {
 			more = " or more"
 		}
-		f.Why = fmt.Sprintf("%d%s items would explain it equally: it can't be told which", n, more)
+		f.Why = fmt.Sprintf("%d%s items could each explain the difference, and weir can't tell which one does", n, more)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func unknown(b *Bucket) Comparison {
 // forget takes back all that the comparison has concluded from the sums.
 func (f *Comparison) forget() {
 	f.Status = proof.Forgotten
-	f.Why = "weir may have removed a part of what it sent in this hour, so the sums prove nothing: ask the provider"
+	f.Why = "retention may have removed some of this hour's sent items, so the sums prove nothing: ask the provider"
 	for i := range f.Doubts {
 		if d := &f.Doubts[i]; d.Verdict != proof.Reported {
 			d.Verdict, d.Why = proof.CannotTell, f.Why

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/delivery/stuckrows"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/proof"
@@ -149,7 +149,7 @@ func LogRound(l *lane.Lane, findings []Comparison, confirmed, requests int) {
 		}
 		differ++
 		l.Config.Logger.Warn("reconcile: the provider's sum differs from weir's",
-			"customer", f.Customer, "meter", f.Meter, "hour", f.Hour.Format(time.RFC3339), "mode", f.Mode,
+			"customer", f.Customer, "meter", f.Meter, "hour", units.Time(f.Hour), "mode", f.Mode,
 			"more", f.Side(), "expected", f.Expected.String(), "found", f.Found.String(), "candidates", len(f.Candidates), "hint", "run weir reconcile",
 			"problem", HoursDiffer.Code)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/fetch"
 	"github.com/weir-relay/weir/internal/base/sorted"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/billing/reconcile/internal/compare"
 	"github.com/weir-relay/weir/internal/delivery/sums/lane"
 	"github.com/weir-relay/weir/internal/delivery/sums/ledger"
@@ -122,6 +123,6 @@ func closeHours(ctx context.Context, r *lane.Run, customer string, deleted time.
 		err = errors.Join(err, failed)
 	}
 	r.Config.Logger.Info("reconcile: the customer is deleted, so its hours are closed without the provider's sums",
-		"customer", customer, "deleted", deleted.Format(time.RFC3339), "hours", len(buckets))
+		"customer", customer, "deleted", units.Time(deleted), "hours", len(buckets))
 	return err
 }

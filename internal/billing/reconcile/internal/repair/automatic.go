@@ -62,7 +62,8 @@ func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (agrees b
 
 // byRelays gives the reason of a correction.
 func byRelays(item int64) machine.Operator {
-	const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
+	const reason = "the provider already had item %d with another value, from commits that a failover lost, " +
+		"so weir bills the difference"
 	return machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, item)}
 }
 

@@ -120,8 +120,9 @@ func latestThatMake(amount decimal.Decimal, items []ledger.Entry, formula ledger
 func reject(ctx context.Context, d *lane.Shard, f *compare.Comparison, items []ledger.Entry) error {
 	to := machine.Destination{Exporter: d.Config.Exporter, Mode: f.Mode}
 	cause := machine.Cause{
-		Code:   "missing_at_provider",
-		Detail: fmt.Sprintf("it took the stream just before a single call was refused, and the provider has %s where weir sent %s", f.Found, f.Expected),
+		Code: "missing_at_provider",
+		Detail: fmt.Sprintf("the meter event stream accepted this item just before the regular API refused a similar one, "+
+			"and the provider has %s for the hour where weir sent %s", f.Found, f.Expected),
 	}
 	var refusals []machine.Refusal
 	for _, e := range items {

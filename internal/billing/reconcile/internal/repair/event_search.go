@@ -53,7 +53,8 @@ func (r *Repairer) WeighLosses(ctx context.Context, all *lane.Run, findings []co
 		f := &findings[i]
 		if f.Status == proof.Differs && len(f.Candidates) == 0 && f.Side() == "provider" &&
 			slices.ContainsFunc(losses, func(l loss) bool { return !f.Hour.Before(l.From) && f.Hour.Before(l.To) }) {
-			f.Why = "it may have been sent before a failover lost those commits: see docs/operate/failover.md"
+			f.Why = "the extra usage may have been sent before a failover, which lost weir's record of it: see " +
+				"docs/operate/failover.md"
 		}
 	}
 	var queue []search
@@ -110,8 +111,8 @@ func (r *Repairer) weighEvents(f *compare.Comparison, items []*ledger.Entry) {
 		otherValues[dimensionsOf(&e.Item)] = true
 		if event.Elsewhere || len(otherValues) > 1 && !divided && !f.Unsearched {
 			f.Status = proof.Unclear
-			f.Why = "from before a failover, the provider keeps " + event.Kept + " under the identifier " + e.Identifier() +
-				": correct that there, then run weir recover --as confirmed"
+			f.Why = "the provider has an event from before a failover, " + event.Kept + ", under the identifier " + e.Identifier() +
+				". Correct that event at the provider, then run weir recover --as confirmed"
 		}
 	}
 }

@@ -96,15 +96,17 @@ func (s *Shortfall) plan(ctx context.Context) (obstacle string, err error) {
 	case f.Status != proof.Differs:
 		return f.Why, nil
 	case f.Unsearched:
-		return "the search for its items in doubt has failed: try again in a minute", nil
+		return "a failover has left items of this hour in doubt, and the search for them at the provider has failed: try " +
+			"again in a minute", nil
 	case len(f.Doubts) > 0:
-		return "it has uncertain items: run weir recover first", nil
+		return "the hour has uncertain items: run weir recover first", nil
 	case f.Formula != ledger.Sum || s.repairer.Config.Correct == nil:
-		return "its meter doesn't add up values" + s.instead(), nil
+		return "the meter's formula isn't a sum" + s.instead(), nil
 	case f.Bucket.Shared || f.Bucket.HasTwins():
-		return "its sum also covers another name of the customer, or an item of two databases" + s.instead(), nil
+		return "the provider's sum also covers an alias of the customer, or an item that two databases have" + s.instead(), nil
 	case history.Acknowledged:
-		return "an acknowledgement may be the difference: see weir reconcile list --resolved, and --undo it", nil
+		return "a surplus that somebody acknowledged earlier may explain the difference: find it with weir reconcile list " +
+			"--resolved, and take it back with --undo", nil
 	case !history.Settled():
 		return "the provider may still be counting: run weir reconcile --apply, and try again after " +
 			units.Duration(s.repairer.Config.Interval), nil
@@ -123,15 +125,15 @@ func (s *Shortfall) chooseWindow(ctx context.Context) (obstacle string, err erro
 		return w.first().SubjectKind != ledger.Window && w.first().SubjectKind != ledger.Carry
 	}
 	if len(s.windows) == 0 || slices.ContainsFunc(all, isEnqueued) {
-		return "it has items that don't come from raw usage" + s.instead(), nil
+		return "the hour has items that don't come from raw usage" + s.instead(), nil
 	}
 	if alike, err := s.repairer.billedAlike(ctx, f, all); err != nil || !alike {
-		return "its items may have different prices, by their dimensions or billing periods" + s.instead(), err
+		return "the hour's items may have different prices, because of their dimensions or billing periods" + s.instead(), err
 	}
 	s.windows[0].surplus = f.Found.Sub(f.Expected)
 	err = f.Bucket.Shards.Each(func(d *lane.Shard) error { return tryCorrecting(ctx, d, s.windows) })
 	if errors.Is(err, errNoWindow) {
-		return "its meter is of the kind max or unique, or its window is gone" + s.instead(), nil
+		return "the meter's aggregate is max or unique, or weir no longer keeps the hour's window" + s.instead(), nil
 	}
 	return "", err
 }

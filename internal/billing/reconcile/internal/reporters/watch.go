@@ -122,7 +122,8 @@ func WatchReporters(ctx context.Context, r *lane.Run, round int64) {
 		})
 	}
 	if ctx.Err() == nil && (err != nil || w.Error != "") {
-		r.Config.Logger.Warn("reconcile: the meters with cutovers weren't compared", "error", cmp.Or(err, errors.New(w.Error)))
+		r.Config.Logger.Warn("reconcile: couldn't check what other jobs report on the meters that have a cutover", "error",
+			cmp.Or(err, errors.New(w.Error)))
 	}
 }
 
