@@ -104,15 +104,16 @@ func (p *Proposal) noteDecidingColumns(deciding []*column, splits []split) {
 		suggestive := !col.isFlag() || freeName.MatchString(col.words) || paidName.MatchString(col.words)
 		switch {
 		case len(values) > 1:
-			p.Note("Rows count whatever their %s is: %s. %s", col.Name, p.describeSplits(values), p.howToLeaveOut(col))
+			p.Note("Rows are billed whatever their %s is: %s. %s", col.Name, p.describeSplits(values), p.howToLeaveOut(col))
 		case suggestive:
-			p.Note("Rows count whatever their %s is. %s", col.Name, p.howToLeaveOut(col))
+			p.Note("Rows are billed whatever their %s is. %s", col.Name, p.howToLeaveOut(col))
 		default:
 			others = append(others, col.Name)
 		}
 	}
 	if len(others) > 0 {
-		p.Note("Rows count whether or not these are true: %s. To leave some out, use --where.", strings.Join(others, ", "))
+		p.Note("Rows are billed whether or not these columns are true: %s. To leave some out, use --where.",
+			strings.Join(others, ", "))
 	}
 }
 
@@ -121,8 +122,9 @@ func (p *Proposal) notePayerFlags() {
 	for _, t := range p.payerTables {
 		for _, col := range t.Columns {
 			if t != p.table && col.isFlag() && payerFlagName.MatchString(col.words) && !col.occursIn(p.Where) {
-				p.Note("Tenants are billed whatever %s is. If that makes some free, give usage.customers_query a "+
-					"column paying that is false for them: see docs/billing/customers.md.", col.fullName())
+				p.Note("Tenants are billed whatever %s is. If that column marks free tenants, "+
+					"make usage.customers_query return a column named paying, which is false for those tenants: "+
+					"see docs/billing/customers.md.", col.fullName())
 			}
 		}
 	}

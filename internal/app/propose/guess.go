@@ -45,7 +45,8 @@ func (p *Proposal) guess(ctx context.Context, c catalog) error {
 	if p.Customer != "" {
 		named := c.customerColumn(p.Customer)
 		if named == nil {
-			return action.Inputf("--customer names no text: write TABLE.COLUMN, or TABLE.COLUMN->>'KEY' for JSON")
+			return action.Inputf("--customer must name a text column that exists: write TABLE.COLUMN, " +
+				"or TABLE.COLUMN->>'KEY' for JSON")
 		}
 		customers = map[*column]int{named: 100}
 	}
@@ -55,7 +56,8 @@ func (p *Proposal) guess(ctx context.Context, c catalog) error {
 	}
 	p.TableSQL = p.table.SQL
 	if p.table.unread != nil {
-		p.Note("The rows of %s couldn't be read, so the guesses go by its names and keys: %s", p.Table, p.table.unread)
+		p.Note("The rows of %s couldn't be read, so weir has guessed from column names and keys alone: %s",
+			p.Table, p.table.unread)
 	}
 	p.noteOldJob(c)
 	noTenant := p.findTenant(ctx, c, customers)
@@ -112,8 +114,9 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 		if col := p.table.tenantColumn(); col != nil {
 			likely = sanitize.Argument(col.Name)
 		}
-		return fmt.Errorf("no column says who pays for a row of %s: name its tenant with --tenant %s, and "+
-			"the provider's id of that tenant with --customer TABLE.COLUMN. Or give --customers-from "+
+		return fmt.Errorf("no column says who pays for a row of %s: name the column of the row's tenant (account) with "+
+			"--tenant %s, and the column with that tenant's id at the billing provider with --customer TABLE.COLUMN. "+
+			"Or give --customers-from "+
 			"a view with the columns tenant_key and customer", p.Table, likely)
 	default:
 		r = p.chooseRoute(ctx, r, from, customers)
@@ -125,10 +128,11 @@ func (p *Proposal) findTenant(ctx context.Context, c catalog, customers map[*col
 			p.joinBy(p.tryLink(ctx, r))
 		}
 		if p.table.sampled > 0 && len(c.sample(ctx, r.customer.table, r.customer.SQL)) == 0 {
-			p.Note("weir saw no customer in %s, and tenants without one are free. Check --customer.", p.Customer)
+			p.Note("weir saw no customer id in %s. Tenants without a customer aren't billed, so check --customer.", p.Customer)
 		}
 		if start.Nullable && p.Where == "" {
-			p.Note("weir reports a new row whose %s is NULL. If such rows are free, add --where %s.",
+			p.Note("A new row whose %s is NULL can't be billed, and weir reports it as a problem. If such rows are free, "+
+				"add --where %s.",
 				start.Name, sanitize.Argument(start.SQL+" IS NOT NULL"))
 		}
 	}
@@ -148,7 +152,7 @@ func (p *Proposal) chooseRoute(ctx context.Context, best route, from []*column, 
 	}
 	lead := best.score - other.score
 	if lead > closeRoutes || lead > 0 && best.tenantSQL() == other.tenantSQL() {
-		p.Note("The customer may also be in %s: choose with --customer.", other.flag())
+		p.Note("The customer's id may also be in %s. To use that column instead, name it with --customer.", other.flag())
 		return best
 	}
 	return p.choose("customer", "Who pays for a row of "+p.Table+"?", []route{best, other}, func(r route) Option {
@@ -164,7 +168,8 @@ func (p *Proposal) findTime() error {
 	at := p.table.column(p.At)
 	if p.At == "" && !p.counters() {
 		if at = p.table.time(); at == nil {
-			return fmt.Errorf("no column of %s says when a row was used: give its SQL with --at. %s", p.Table, forLevels)
+			return fmt.Errorf("no column of %s says when the usage happened: give the column or SQL for that time with --at. %s",
+				p.Table, forLevels)
 		}
 		p.At = at.Name
 		if at.Kind == "number" {
@@ -172,7 +177,8 @@ func (p *Proposal) findTime() error {
 			if at.greatest > 1e11 { // as seconds, that is after the year 5000
 				p.At = "to_timestamp(" + at.SQL + " / 1000.0)"
 			}
-			p.Note("%s is a number, and is read as %s. Check its unit.", at.Name, p.At)
+			p.Note("%s is a number, which weir reads as the time %s. Check whether it holds seconds or milliseconds.",
+				at.Name, p.At)
 		}
 	}
 	if at != nil && at.Nullable && endName.MatchString(words(at.Name)) {

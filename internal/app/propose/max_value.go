@@ -30,7 +30,8 @@ func (p *Proposal) maxValue(ctx context.Context, m Meter) string {
 	limit := math.Pow10(2 + int(math.Ceil(math.Log10(min(max(usual, 1), 1e27)))))
 	text := strconv.FormatFloat(limit, 'f', -1, 64)
 	if largest > limit {
-		p.Note("a row of %s has %s %s, far more than the others: check it, since weir will ask you about a row above the max_value of %s",
+		p.Note("A row of %s has %s %s, far more than the others. Check that row. "+
+			"weir won't bill a row above the max_value of %s until you approve it.",
 			p.Table, units.Thousands(strconv.FormatFloat(largest, 'f', -1, 64)), m.Name, units.Thousands(text))
 	}
 	return text

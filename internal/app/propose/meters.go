@@ -53,7 +53,8 @@ func (p *Proposal) noteUnbilledNumbers() {
 		}
 	}
 	if len(unused) > 0 {
-		p.Note("No meter bills %s. To choose the meters, give --meter for each.", strings.Join(unused, ", "))
+		p.Note("No meter bills these columns: %s. To choose the meters yourself, give one --meter for each.",
+			strings.Join(unused, ", "))
 	}
 }
 
@@ -111,7 +112,8 @@ func (p *Proposal) guessMeters(ctx context.Context, c catalog) error {
 	quantities = p.withoutLevels(quantities)
 	p.noteCredits(quantities)
 	if cached := first(quantities, func(c *column) bool { return cacheName.MatchString(c.words) }); cached != nil {
-		p.Note("If another column includes %s, subtract it there with --meter, or both would bill it.", cached.Name)
+		p.Note("If another column already includes %s, that quantity would be billed twice. In that case, "+
+			"subtract it from the other column with --meter NAME=SQL.", cached.Name)
 	}
 	guess := meterChoice{text: "counts the rows", meters: []Meter{rows}}
 	if len(quantities) > 0 {
@@ -150,7 +152,8 @@ func (p *Proposal) withoutLevels(quantities []*column) []*column {
 	if level == nil || !p.counters() {
 		return quantities
 	}
-	p.Note("%s seems to be a level, of which a counter bills only the growth: see docs/billing/levels.md.", level.Name)
+	p.Note("%s seems to be a level, such as a current size. As a counter, only its growth would be billed. "+
+		"To bill the level itself, see docs/billing/levels.md.", level.Name)
 	if others := slices.DeleteFunc(slices.Clone(quantities), isLevel); len(others) > 0 {
 		return others
 	}
@@ -202,7 +205,7 @@ func (p *Proposal) noteCredits(quantities []*column) {
 		p.Note("%s is mostly negative, so only negative values count as usage. Positive ones refund nothing.",
 			debits.Name)
 	} else if creditsTable.MatchString(p.table.noun()) && p.Where == "" && !p.counters() {
-		p.Note("If %s also has purchases or grants, leave them out with --where. A use must be positive.", p.Table)
+		p.Note("If %s also has purchases or grants, leave them out with --where. Usage must have a positive value.", p.Table)
 	}
 }
 

@@ -168,6 +168,6 @@ func (p *Proposal) noteNoPeriod(ctx context.Context, c catalog) {
 	}
 	guess := c.period(ctx, p.table)
 	guess.Rows = ""
-	p.Note("%s seems to name a row's day or period. To have late changes and refunds billed in it, add %s.",
+	p.Note("%s seems to name a row's day or period. To have late changes and refunds billed in that day or period, add %s.",
 		col.Name, cmp.Or(guess.flags(), "its SQL as --day, or as --period-start and --period-end"))
 }

@@ -48,8 +48,9 @@ func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 		}
 		p.Table = unquoted(p.table.SQL)
 		if p.site.empties(p.table) {
-			return fmt.Errorf("weir sends and deletes the rows of %s, so it can't also count them as usage: "+
-				"to bill them, add an item to its entry in subscriptions, as %s shows", p.Table, OutboxPage)
+			return fmt.Errorf("%s is an outbox table whose rows weir sends and then deletes, "+
+				"so weir can't also count them as usage. To bill them, add an item to the table's entry in the setting "+
+				"subscriptions, as %s shows", p.Table, OutboxPage)
 		}
 		c.survey(ctx, p.table)
 		return nil
@@ -57,7 +58,7 @@ func (p *Proposal) findTable(ctx context.Context, c catalog, customers map[*colu
 	ranked := c.rank(ctx, customers, p.site.hasTable)
 	ranked = slices.DeleteFunc(ranked, func(c Candidate) bool { return p.site.empties(c.table) })
 	if len(ranked) == 0 {
-		return errors.New("no table seems to have a row for each use: name one with --table, " +
+		return errors.New("no table seems to hold usage events: name one with --table, " +
 			"or record usage in weir's own table, as docs/billing/recording.md shows")
 	}
 	p.Candidates = ranked[:min(len(ranked), maxShown)]
@@ -184,7 +185,7 @@ func (c *Candidate) weighSchema() {
 		c.points++
 	}
 	if t.keepsTotals() { // they may be the sums of another table, which then has the exact times
-		c.add(-1, "may keep totals")
+		c.add(-1, "may hold running totals")
 		if t.periodColumn() == nil && t.find("", resetName) == nil { // totals of all time are mostly for display
 			c.points -= 2
 		}
@@ -236,9 +237,9 @@ func (c *Candidate) weighRoute(r route) {
 	case r.customer != nil:
 		c.points += 4 - float64(max(len(r.path), 1))
 	case c.table.tenantColumn() != nil:
-		c.add(1, "leads to no customer")
+		c.add(1, "has no link to a customer")
 	default:
-		c.add(-1, "leads to no customer")
+		c.add(-1, "has no link to a customer")
 	}
 	isDetail := slices.ContainsFunc(c.table.Columns, func(col *column) bool {
 		if col.refers == nil || col.Nullable || !eventTable.MatchString(col.refers.table.noun()) {
@@ -311,6 +312,7 @@ func (p *Proposal) noteOldJob(c catalog) {
 		sign = "The column " + mark.Name
 	}
 	if sign != "" && p.OldJob != "yes" {
-		p.Note("%s suggests that a job reports usage. If it still runs, write --old-job yes, or both would bill.", sign)
+		p.Note("%s suggests that another job reports this usage. If that job still runs, write --old-job yes. "+
+			"Otherwise customers would be billed twice.", sign)
 	}
 }

@@ -88,7 +88,7 @@ func describeReading(choice Answers, level *column) string {
 	case timeWeighted:
 		return "a reading of " + level.Name + ", which is billed for the hours until the next one"
 	case "max":
-		return "a reading of " + level.Name + ", of which each billing period's highest is billed"
+		return "a reading of " + level.Name + "; the highest reading of each billing period is billed"
 	}
 	return describeShape(choice) + "; the rows are added up"
 }
@@ -101,8 +101,9 @@ func (p *Proposal) setReadings(guess Answers, level *column) {
 		p.Key = cmp.Or(p.Key, guess.Key)
 		p.ExpireAfter = cmp.Or(p.ExpireAfter, guess.ExpireAfter)
 		if p.ExpireAfter == "" {
-			p.Note("Each level is billed until its key's next row, so record 0 for what is gone. If a job takes " +
-				"readings, add --expire-after with twice its interval instead.")
+			p.Note("Each row's value is billed until the next row for the same resource (--key), " +
+				"so record 0 when a resource is deleted. If a job records the values regularly, " +
+				"add --expire-after with twice the job's interval instead.")
 		}
 	}
 	if len(p.Meters) > 0 || level == nil {

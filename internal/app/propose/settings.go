@@ -32,12 +32,12 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	usage := entry(file.Content[0], "usage", "")
 	if len(now.Usage.Meters) == 0 {
 		if view := p.CustomersView(); view == follow.CustomersView {
-			entry(usage, "customers_query", "Who pays. A tenant without a customer is free.")
+			entry(usage, "customers_query", "Which customer pays for each tenant (account). A tenant without a customer is free.")
 			set(usage, "customers_query", p.viewSQL+"\n", "")
 		} else if view != "" {
-			set(usage, "customers_from", view, "who pays; a tenant without a customer is free")
+			set(usage, "customers_from", view, "the view that says which customer pays; a tenant without a customer is free")
 		}
-		set(usage, "keep_windows", "400d", "how long weir can explain a bill; it never deletes rows of your tables")
+		set(usage, "keep_windows", "400d", "how long weir keeps its hourly sums, to explain a bill; it never deletes your rows")
 	}
 	var usual string
 	if len(now.Usage.Meters) == 0 && !slices.ContainsFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "unbilled" }) {
@@ -45,7 +45,8 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 	}
 	choices := Flags("default", usual, "unprorated", p.Unprorated, "uninvoiced", p.Uninvoiced, "dropped", p.Dropped, "void", p.Void)
 	for pair := range slices.Chunk(choices, 2) {
-		unbilled := entry(usage, "unbilled", "What becomes of usage that no invoice can take: waive, carry or ask. Amounts are cents.")
+		unbilled := entry(usage, "unbilled", "Usage that no invoice can bill: waive it, carry it to the next invoice, "+
+			"or ask you. Amounts are cents.")
 		set(unbilled, pair[0], pair[1], "")
 	}
 	from := slices.IndexFunc(usage.Content, func(n *yaml.Node) bool { return n.Value == "customers_from" })
@@ -64,7 +65,8 @@ func (p *Proposal) MergeSettings(ctx context.Context, now *config.Config, old, l
 		own := entry(meters, m.Name, "")
 		p.describe(own, m, lane, cmp.Or(p.WriteOff, p.catalog.smallQuantity(ctx, p.table, m, p.AggregateOf(m))))
 		if limit := p.maxValue(ctx, m); limit != "" {
-			set(own, "max_value", limit, "a larger event waits for you; this is at least 100 times the table's usual rows")
+			set(own, "max_value", limit, "a larger event isn't billed until you approve it; this is at least 100 times "+
+				"a usual row")
 		}
 		for _, node := range own.Content {
 			if added > 1 { // the first meter explains them
@@ -114,21 +116,21 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 		set(own, "aggregate", aggregate, "")
 	}
 	if unit := p.unitOf(m); aggregate == timeWeighted && unit != time.Hour {
-		set(own, "unit", units.Duration(unit), "a level of 1 for this long bills 1")
+		set(own, "unit", units.Duration(unit), "a value of 1 that lasts this long is billed as 1 unit")
 	}
 	if p.expireAfter() > 0 {
-		set(own, "expire_after", p.ExpireAfter, "a reading counts for this long, unless a newer one comes")
+		set(own, "expire_after", p.ExpireAfter, "a row's value is billed for this long, unless a newer row replaces it")
 	} else if p.ExpireAfter != "" {
-		set(own, "expire_after", "0", "a level counts until the next, so record 0 for what is gone")
+		set(own, "expire_after", "0", "a value is billed until a newer row replaces it, so record 0 when a resource is deleted")
 	}
 	if aggregate == "max" || aggregate == "last" {
-		set(own, "repeat", "true", "bill the level in a period without a new row too")
+		set(own, "repeat", "true", "in a billing period without a new row, bill the latest value again")
 	}
 	if aggregate != "max" {
-		set(own, "every", "5m", "send this often, so that a cancellation misses little")
+		set(own, "every", "5m", "send usage this often, so that little is unsent when a customer cancels")
 	}
-	set(own, "carry_forward", "true", "bill usage that missed its invoice on the next one, at no higher cost")
-	set(own, "write_off_up_to", small, "otherwise write off a late remainder up to this quantity; more needs you")
+	set(own, "carry_forward", "true", "bill usage that missed its invoice on the next one, if it costs no more there")
+	set(own, "write_off_up_to", small, "otherwise write off at most this quantity; weir asks you about larger ones")
 }
 
 // AggregateOf returns what a new meter bills.

@@ -36,7 +36,8 @@ func (p *Proposal) findShape(ctx context.Context, c catalog) {
 		p.At = cmp.Or(p.At, start.Name)
 	}
 	if p.Until == "" && !p.counters() && end != nil && p.table.find("timestamp", startName) != nil {
-		p.Note("A row is billed in one period. To divide its hours at a renewal, write --until %s --meter hours=1.",
+		p.Note("Each row is billed in a single billing period, even if it lasts into the next one. "+
+			"To split its hours between the periods, write --until %s --meter hours=1.",
 			sanitize.Argument(end.Name))
 	}
 	if p.Rows == "counters" && p.Day+p.PeriodStart == "" {
@@ -58,8 +59,9 @@ func (p *Proposal) setShape(shape Answers) {
 // noteOtherShape warns if the flags take counters for events, since what existing rows gain would never be billed.
 func (p *Proposal) noteOtherShape(ctx context.Context, c catalog) {
 	if p.table.keepsTotals() && !p.counters() && !c.repeatsPeriods(ctx, p.table) {
-		p.Note("%s seems to keep running totals. As events, existing rows bill nothing when they grow: "+
-			"to bill that, write %s, without --at, --since and --aggregate.", p.Table, c.period(ctx, p.table).flags())
+		p.Note("%s seems to keep running totals. With these flags, weir treats each row as one event, "+
+			"and bills nothing when an existing row's total grows. To bill that growth, write %s, without --at, "+
+			"--since and --aggregate.", p.Table, c.period(ctx, p.table).flags())
 	}
 }
 
@@ -71,14 +73,15 @@ func (p *Proposal) guessShape(ctx context.Context, c catalog) {
 		p.setShape(chosen)
 	}
 	if end := p.table.periodEnd(); p.PeriodEnd != "" && end != nil && end.Kind == "date" {
-		p.Note("A period is taken to end at the midnight that begins %s. Otherwise correct --period-end.", p.PeriodEnd)
+		p.Note("weir assumes that a period ends at 00:00 on the date %s, so that day is outside the period. "+
+			"If that is wrong, correct --period-end.", p.PeriodEnd)
 	}
 }
 
 func describeShape(shape Answers) string {
 	switch {
 	case shape.Until != "":
-		return "something that runs, and is billed by the hour"
+		return "something with a start and an end, which is billed by the hour"
 	case shape.Day != "":
 		return "a day's total, which grows"
 	case shape.PeriodStart != "":
@@ -90,7 +93,7 @@ func describeShape(shape Answers) string {
 	case shape.Rows == "lifetime_counters":
 		return "a total that is never reset, so each fall is a refund"
 	}
-	return "one use"
+	return "one usage event"
 }
 
 // shapes returns what a table's rows may be, the likeliest first. meters are those that the flags give.

@@ -33,7 +33,8 @@ func (p *Proposal) Follow(ctx context.Context, db attach.Queryer) (err error) {
 	p.Entry = p.entryName()
 	old, exists := p.site.Followed[p.Entry]
 	if exists && old.Relation(p.Entry) != p.TableSQL {
-		return action.Inputf("usage.tables.%s is another table: choose a name with --name", p.Entry)
+		return action.Inputf("the entry usage.tables.%s already exists for another table: choose another name with --name",
+			p.Entry)
 	}
 	since, err := time.Parse(time.RFC3339, p.Since)
 	if err != nil {
@@ -97,13 +98,14 @@ func RemoveTable(path, name string) error {
 			return os.WriteFile(path, []byte(changed), 0o644)
 		}
 	}
-	return errors.New("it stands elsewhere")
+	return errors.New("the entry isn't in this file")
 }
 
 // addTable adds what usage.tables lacks, and reports whether there was anything.
 func (p *Proposal) addTable(usage *yaml.Node) (added bool) {
 	t := p.Followed
-	own := entry(entry(usage, "tables", "After a change, weir migrate up makes a database agree."), p.Entry, "")
+	own := entry(entry(usage, "tables", "Your tables whose rows weir bills. After you change this section, "+
+		"run weir migrate up."), p.Entry, "")
 	if own.IsZero() {
 		for pair := range slices.Chunk(Flags("table", t.Table, "rows", t.Rows, "tenant", t.Tenant, "at", t.At,
 			"day", t.Day, "period_start", t.PeriodStart, "period_end", t.PeriodEnd,

@@ -97,8 +97,8 @@ func (p *Proposal) joinByGivenKey(ctx context.Context) error {
 	key := p.catalog.table(p.TenantIn[:max(dot, 0)]).column(p.TenantIn[dot+1:])
 	r := route{path: []*column{{refers: key}}, customer: p.catalog.customerColumn(p.Customer)}
 	if key == nil || !p.catalog.join(ctx, &r) {
-		return action.Inputf("--tenant-in: write TABLE.COLUMN, with a column of the table of --customer, " +
-			"or a unique column of a table that is linked to it")
+		return action.Inputf("--tenant-in: write TABLE.COLUMN, with a column of the table that --customer names, " +
+			"or a unique column of a table that is linked to that table")
 	}
 	p.joinBy(r)
 	return nil

@@ -36,7 +36,8 @@ func (p *Proposal) findZone(ctx context.Context, c catalog) error {
 	candidates := slices.Compact([]string{cmp.Or(zoneName(server), "UTC"), "UTC"})
 	if zone, evidence := c.provenZone(ctx, p.table.column(zoneless), candidates); zone != "" {
 		p.TimeZone = zone
-		p.Note("%s has no zone, and is read as %s: %s. --time-zone names another.", zoneless, zone, evidence)
+		p.Note("%s has no time zone. weir reads it as %s, because %s. If that is wrong, give --time-zone.",
+			zoneless, zone, evidence)
 		return nil
 	}
 
@@ -108,14 +109,14 @@ func (c catalog) provenZone(ctx context.Context, col *column, candidates []strin
 	var filled string
 	if c.query(ctx, query{sql: defaultSQL, args: []any{col.table.SQL, col.Name}}, &filled) == nil {
 		if named := zoneOfDefault.FindStringSubmatch(filled); named != nil {
-			return zoneName(named[1]), "its default says so"
+			return zoneName(named[1]), "the column's default uses that zone"
 		}
 	}
 	if col.Kind != "timestamp" {
 		return "", ""
 	}
 	if cmp.Or(c.table("ar_internal_metadata"), c.table("_prisma_migrations"), c.table("django_migrations")) != nil {
-		return "UTC", "Rails, Django and Prisma write that, whatever the server's zone is"
+		return "UTC", "Rails, Django and Prisma write UTC, whatever the server's zone is"
 	}
 	// An old row can be hours off by chance, so only a row of the last minutes shows a zone.
 	const newest = `
@@ -127,5 +128,5 @@ SELECT ARRAY(SELECT zone
 	if err != nil || len(fitting) != 1 { // in winter, London fits as well as UTC
 		return "", ""
 	}
-	return fitting[0], "its newest row has the present time there"
+	return fitting[0], "the newest row has the current time in that zone"
 }

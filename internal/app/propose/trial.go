@@ -223,7 +223,8 @@ func (p *Proposal) whyNoBills(t Trial) string {
 	case withCustomer == 0 && t.Free == 0 && t.ExampleTenant == "":
 		return "every row's tenant is NULL. Check --tenant"
 	case withCustomer == 0 && t.Free == 0:
-		return fmt.Sprintf("no row's tenant, such as %q, leads to %s. Check --tenant, and --customer or --customers-from",
+		return fmt.Sprintf("no row's tenant, such as %q, could be matched to a customer in %s. Check --tenant, "+
+			"and --customer or --customers-from",
 			t.ExampleTenant, payers)
 	case withCustomer == 0:
 		return fmt.Sprintf("no row's tenant has a paying customer in %s. Check --customer or --customers-from", payers)

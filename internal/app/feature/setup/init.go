@@ -25,21 +25,24 @@ func initCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "init",
 		Short: "Set weir up for the tables that your application has",
-		Long: `Find your table of usage, its meters and your customers, and set weir up for them. The command
-shows its guesses and the settings. It changes nothing until you agree, or add --apply. A flag
-replaces each guess. Where the evidence is weak, it asks. With --apply, or without a terminal,
-it takes its guess and marks it as unsure.
+		Long: `Set weir up to bill usage that your application already writes to a table. weir init guesses which
+table that is, what to bill (the meters), and who pays for each row. It shows its guesses and the
+settings, and changes nothing until you agree, or add --apply. You can override each guess with a
+flag. If weir isn't sure of a guess, it asks you. With --apply, or without a terminal, it marks that
+guess as unsure instead.
 
-It tries the settings on the table's last 30 days, and shows what the largest customers would have
-been billed. It warns if that is nobody. If you have paying customers but no row leads to a known
-tenant, it applies nothing. It samples your tables, and may read the likeliest ones whole, for at
-most 5 seconds a query.
+weir tries the settings on the table's last 30 days, and shows what the largest customers would have
+been billed. It warns if nobody would have been billed. If you have paying customers, but no row
+belongs to a known tenant (one of your accounts), it applies nothing. To make its guesses, weir samples
+your tables, and may read the likeliest ones in full. No query runs for more than 5 seconds.
 
-It then writes weir.yaml, and runs weir migrate up and weir usage meters. Run it as the role that
-owns your tables. Other databases need only that file and weir migrate up.
+Once you agree, the command writes weir.yaml, and runs weir migrate up and weir usage meters. Run it
+as the role that owns your tables. To set up another database, such as production, copy weir.yaml
+and run weir migrate up there.
 
-Running it again changes nothing. To add a meter, edit the file or give --meter, and restart the
-relays. Where tables are attached by mark, it goes on attaching until you add --convert.`,
+Running the command again changes nothing. To add a meter, edit weir.yaml or give --meter, and
+restart the relays. To convert a table that is attached by a mark (an extra column by which weir
+finds new rows), add --convert.`,
 		Example: `  weir init
   weir init --table requests --meter 'tokens=input_tokens + output_tokens' --old-job no --apply`,
 		On: kit.NoDatabase,
@@ -60,13 +63,15 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringArrayVar(&meters, "meter", nil,
 		"`name=SQL` of a meter and its value, or a column's name for both; repeatable")
 	c.StringVar(&given.Aggregate, "aggregate", "",
-		"`what` the meters bill: sum; for levels such as seats max or last; for readings of a size time_weighted")
-	c.StringVar(&given.Key, "key", "", "`column` or SQL of the thing whose level a reading gives, such as a volume")
-	c.StringVar(&given.ExpireAfter, "expire-after", "", "`duration` for which a reading counts at most, or 0 for no limit")
-	c.StringVar(&given.Tenant, "tenant", "", "`column` that leads to a row's tenant, or the tenant's SQL")
+		"`aggregate` that the meters bill: sum; max or last for levels such as seats; time_weighted for sizes over time")
+	c.StringVar(&given.Key, "key", "", "with time_weighted: `column` or SQL that identifies what a row measures, "+
+		"such as a disk's id")
+	c.StringVar(&given.ExpireAfter, "expire-after", "", "with time_weighted: "+
+		"longest `duration` for which one row's value is billed, or 0 for no limit")
+	c.StringVar(&given.Tenant, "tenant", "", "`column` or SQL that says which of your accounts (tenants) a row belongs to")
 	c.StringVar(&given.TenantIn, "tenant-in", "", "`table.column` that --tenant refers to, if no foreign key says so")
 	c.StringVar(&given.Customer, "customer", "",
-		"`table.column` with the provider's id of each customer; may end in ->>'key'")
+		"`table.column` with each customer's id at the billing provider, such as cus_Q1; for JSON, add ->>'key'")
 	c.StringVar(&given.View, "customers-from", "", "your own `view` with the columns tenant_key and customer")
 	c.StringVar(&given.At, "at", "", "`column` or SQL of a row's time")
 	c.StringVar(&given.Until, "until", "", "`column` or SQL of a row's end, to bill the hours from --at until then")
@@ -75,24 +80,28 @@ relays. Where tables are attached by mark, it goes on attaching until you add --
 	c.StringVar(&given.Day, "day", "", "`column` or SQL of the date that a counter's row is for")
 	c.StringVar(&given.PeriodStart, "period-start", "", "`column` or SQL of the start of a counter's period")
 	c.StringVar(&given.PeriodEnd, "period-end", "", "`column` or SQL of the first moment after that period")
-	c.BoolVar(&given.Convert, "convert", false, "write the settings that replace an attachment by mark")
-	c.StringVar(&given.TimeZone, "time-zone", "", "`zone` of a date or a timestamp that has none, such as UTC or Asia/Tokyo")
+	c.BoolVar(&given.Convert, "convert", false, "convert a table that is attached by a mark into an entry of usage.tables")
+	c.StringVar(&given.TimeZone, "time-zone", "", "time `zone` of the table's dates and timestamps without a zone, "+
+		"such as UTC or Asia/Tokyo")
 	c.StringVar(&given.Where, "where", "", "count only the rows that meet this `condition`")
 	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
-		"`quantity` of late usage to write off if no invoice can take it (default: 10 to 100 typical rows, or 1 to 10 levels)")
+		"largest `quantity` of late usage to write off if no invoice can bill it (default: 10 to 100 typical rows, "+
+			"or 1 to 10 levels)")
 	c.StringVar(&given.Unprorated, "unprorated", "",
-		"`choice` for usage that a change without proration drops: waive, carry or ask (default: waive up to 500 cents)")
-	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "the same `choice` for a cancellation without an invoice")
+		"`choice` for usage that Stripe drops when a price changes without proration: waive, carry or ask (default: "+
+			"waive up to 500 cents)")
+	c.StringVar(&given.Uninvoiced, "uninvoiced", "", "`choice` for usage of a subscription that is cancelled without a "+
+		"last invoice: waive, carry or ask")
 	c.StringVar(&given.Dropped, "dropped", "",
-		"`choice` for usage that a new price in classic mode drops, if it would cost more there: waive or ask")
-	c.StringVar(&given.Void, "void", "", "the same `choice` for the usage of a void invoice")
+		"`choice` for usage that Stripe drops at a change to a higher price in classic billing mode: waive or ask")
+	c.StringVar(&given.Void, "void", "", "`choice` for the usage of a void invoice: waive or ask")
 	c.StringVar(&given.OldJob, "old-job", "",
-		"`yes` if a job reports this usage today, so that weir only counts and compares; otherwise no")
+		"`yes` if another job sends this usage to the provider today: weir then counts it, but sends nothing; otherwise no")
 	c.BoolVar(&given.AllowNoBills, "allow-no-bills", false,
-		"apply the settings even if no row leads to a known tenant")
-	c.BoolVar(&apply, "apply", false, "do it without asking; needs --old-job")
+		"apply the settings even if no row belongs to a known tenant")
+	c.BoolVar(&apply, "apply", false, "apply the settings without asking; needs --old-job")
 	return c
 }
 
@@ -104,7 +113,7 @@ func check(a propose.Answers) error {
 	case noDuration != nil || expireAfter != 0 && expireAfter < time.Minute:
 		return action.Inputf("--expire-after: write a duration of 1m or more, such as 8h, or 0")
 	case a.Key+a.ExpireAfter != "" && (a.Aggregate != "time_weighted" || a.Until != ""):
-		return action.Inputf("--key and --expire-after are for readings: use --aggregate time_weighted, without --until")
+		return action.Inputf("--key and --expire-after need --aggregate time_weighted, and can't be used with --until")
 	case !settle.Choice(a.Unprorated).Suits(settle.Unprorated), !settle.Choice(a.Uninvoiced).Suits(settle.Uninvoiced):
 		return action.Inputf("--unprorated and --uninvoiced: write %s", settle.ChoicesFor(settle.Unprorated))
 	case !settle.Choice(a.Dropped).Suits(settle.Dropped), !settle.Choice(a.Void).Suits(settle.Voided):
@@ -118,9 +127,9 @@ func check(a propose.Answers) error {
 	case (a.PeriodStart == "") != (a.PeriodEnd == ""):
 		return action.Inputf("a period needs both --period-start and --period-end")
 	case a.Day != "" && a.PeriodStart != "":
-		return action.Inputf("--day and --period-start both say what a row is for: keep one of them")
+		return action.Inputf("--day and --period-start both say which period a row covers: keep one of them")
 	case a.Day+a.PeriodStart != "" && (a.At+a.Until != "" || cmp.Or(a.Rows, "counters") != "counters"):
-		return action.Inputf("--day and --period-start are for --rows counters, which have no --at or --until")
+		return action.Inputf("--day and --period-start need --rows counters, and can't be used with --at or --until")
 	case !quantity.MatchString(a.WriteOff):
 		return action.Inputf("--write-off-up-to: write a quantity, such as 1000")
 	case a.View != "" && a.Customer != "":
@@ -146,12 +155,13 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		given.OldJob = ask(ctx, "Does a job report your usage to "+s.provider+" today?")
 	}
 	if given.OldJob == "" && apply {
-		return action.Inputf("if a job reports this usage today, both would bill it: add --old-job yes or --old-job no")
+		return action.Inputf("weir must know whether another job reports this usage today, " +
+			"or customers could be billed twice: add --old-job yes or --old-job no")
 	}
 	stripe := s.provider == provider.Stripe.Name
 	choose := func(choice *string, change, otherwise string) {
 		if *choice == "" && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
-			switch ask(ctx, "If you "+change+", do you mean to waive the usage so far?") {
+			switch ask(ctx, "If you "+change+", Stripe doesn't bill the usage so far. Do you mean to waive that usage?") {
 			case "yes":
 				*choice = "waive"
 			case "no":
@@ -171,8 +181,8 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 		return propose.ErrZoneUnknown
 	}
 	if p.CustomersView() != "" && (apply || ask(ctx, "Is this usage free in any paid plan?") != "no") {
-		p.Note("weir reports a paid plan without a price for these meters, until the query that says who pays " +
-			"marks it as flat: see docs/billing/customers.md.")
+		p.Note("If a paid plan has no price for these meters, weir warns that its usage isn't billed. " +
+			"To mark that usage as free, see docs/billing/customers.md.")
 	}
 	w := a.Stdout
 	if a.JSON {
@@ -185,7 +195,8 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	}
 	if !apply && (p.OldJob == "" || ask(ctx, "Apply this?") != "yes") {
 		if p.OldJob == "" {
-			w.Say("If a job reports this usage today, write --old-job yes below, or both would bill it.")
+			w.Say("If another job reports this usage today, write --old-job yes in the command below. " +
+				"Otherwise customers would be billed twice.")
 		}
 		command := p.Command()
 		if given.AllowNoBills {
@@ -208,7 +219,7 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 	for _, m := range p.Meters {
 		t.Row("Meter", fmt.Sprintf("%s = %s(%s)", m.Name, p.AggregateOf(m), m.Value))
 	}
-	times := append([]string{cmp.Or(p.At, "that of the change")}, propose.Flags("until", p.Until, "in", p.TimeZone)...)
+	times := append([]string{cmp.Or(p.At, "when the counter changes")}, propose.Flags("until", p.Until, "in", p.TimeZone)...)
 	if p.Day != "" {
 		times[0] += ", within the day " + p.Day
 	}
@@ -233,11 +244,11 @@ func (s *site) show(w kit.Text, p *propose.Proposal) {
 func describeRows(a propose.Answers) string {
 	switch {
 	case a.At == "":
-		return "what the counters of " + a.Table + " gain"
+		return "each increase of the counters in " + a.Table
 	case a.Until != "" && a.Since != "":
-		return "the time that each row of " + a.Table + " runs since " + a.Since
+		return "the time from start to end of each row of " + a.Table + " since " + a.Since
 	case a.Until != "":
-		return "the time that each row of " + a.Table + " runs"
+		return "the time from start to end of each row of " + a.Table
 	case a.Since != "":
 		return "each row of " + a.Table + " since " + a.Since
 	}
@@ -262,7 +273,8 @@ func showAlternatives(w kit.Text, p *propose.Proposal) {
 			label = "   or"
 		}
 		if q.About == "table" {
-			w.Say("For another table, run weir init with only its --table, since the other guesses depend on it.")
+			w.Say("To choose another table, run weir init --table NAME without other flags, " +
+				"since the other guesses depend on the table.")
 		}
 		fmt.Fprintln(w)
 	}

@@ -39,7 +39,8 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	s := &site{app: a}
 	_, err := os.Stat(a.Cobra.Flag("config").Value.String())
 	if a.Changed("config") && errors.Is(err, os.ErrNotExist) {
-		return nil, action.Inputf("--config names no file: create an empty one, or leave the flag out for weir.yaml")
+		return nil, action.Inputf("the file in --config doesn't exist: create it as an empty file, " +
+			"or leave the flag out to use weir.yaml")
 	}
 	if err := a.Connect(ctx, kit.OneDatabase); err != nil {
 		return nil, err
@@ -53,7 +54,8 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 	s.text = string(text)
 	billing := a.DB.BillingLanes("")
 	if len(billing) != 1 {
-		return nil, action.Inputf("weir init needs exactly one lane that bills: write usage.tables by hand. "+
+		return nil, action.Inputf("weir init works only if the settings have exactly one lane (destination) that bills, "+
+			"such as Stripe: write usage.tables by hand instead. "+
 			"To send the rows of an outbox table, see %s", propose.OutboxPage)
 	}
 	s.lane = billing[0]
@@ -64,8 +66,9 @@ func inspect(ctx context.Context, a *kit.App) (*site, error) {
 
 func (s *site) configured() bool { return len(s.settings.Usage.Meters) > 0 }
 
-var errSetUp = action.Inputf("these meters are set up already, and weir init changes none: edit usage.tables and run " +
-	"weir migrate up; to end shadow mode, run weir usage cutover")
+var errSetUp = action.Inputf("these meters are set up already, and weir init doesn't change existing meters. " +
+	"To change one, edit usage.tables and run weir migrate up. To start sending a meter that is in shadow mode, " +
+	"run weir usage cutover")
 
 // keepMeters notes which meters stay as they are. If all do, it refuses answers that would have no effect.
 func (s *site) keepMeters(p *propose.Proposal) error {
@@ -79,7 +82,8 @@ func (s *site) keepMeters(p *propose.Proposal) error {
 		return errSetUp
 	}
 	if _, exists := s.settings.Usage.Tables[p.Entry]; exists || len(kept) > 0 {
-		p.Note("What is set up for %s stays as it is, whatever is shown here. Only new meters are added.", p.Table)
+		p.Note("The existing settings for %s stay as they are, even if the guesses here differ. Only new meters are added.",
+			p.Table)
 	}
 	return nil
 }
@@ -109,7 +113,7 @@ func (s *site) stay(ctx context.Context, oldJob string, apply bool) error {
 		return errSetUp
 	}
 	w := s.app.Result(propose.Proposal{Settings: s.text})
-	w.Say("weir is set up already, so nothing was changed in %s. --meter adds a meter.", s.file)
+	w.Say("weir is set up already, so nothing was changed in %s. To add a meter, give --meter.", s.file)
 	if apply {
 		return s.app.Call(ctx, w, "migrate", "up")
 	}
@@ -140,14 +144,15 @@ func (s *site) plan(ctx context.Context, given propose.Answers) (*propose.Propos
 		}
 	}
 	if unread != nil {
-		p.Note("The meters at %s weren't read: %s", s.provider, kit.ErrorLine(unread))
+		p.Note("weir couldn't read which meters %s already has: %s", s.provider, kit.ErrorLine(unread))
 	}
 	isNew := func(m propose.Meter) bool { return !slices.Contains(existing, m.Name) }
 	if len(existing) > 0 && slices.ContainsFunc(p.Meters, isNew) {
 		p.Note("%s has the meters %s. To use one, write --meter NAME=COLUMN.", s.provider, config.Some(existing))
 	}
 	if s.settings.Usage.Tables == nil && slices.Contains(s.Attached, p.TableSQL) && !p.Convert {
-		return nil, action.Inputf("%s is attached by a mark, which weir init doesn't change: add --convert to follow it instead", p.Table)
+		return nil, action.Inputf("weir already counts the rows of %s by a mark (an extra column), "+
+			"and weir init doesn't change such a table. To convert it into an entry of usage.tables, add --convert", p.Table)
 	}
 	if err := s.follow(ctx, p); err != nil {
 		return nil, err
@@ -178,7 +183,8 @@ func (s *site) follow(ctx context.Context, p *propose.Proposal) error {
 		next.Meters[m.Name] = meter
 	}
 	if next.NeedsCounters(p.Entry) {
-		p.Note("%s moves with each change, so the rows are billed as counters: what they gain, when they gain it.", p.At)
+		p.Note("%s changes with each update of a row, so weir treats the rows as counters. "+
+			"It bills each increase when it happens.", p.At)
 		p.At = ""
 		p.Rows = "counters"
 		return s.follow(ctx, p)
@@ -196,8 +202,8 @@ func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) err
 		return fmt.Errorf("%s has meters already, so weir guesses none: name each with --meter", s.file)
 	case view == propose.OwnView && p.CustomersView() == follow.CustomersView: // it was made from the same answers
 	case (s.configured() || view != "") && view != p.CustomersView():
-		return fmt.Errorf("%s says in another way who pays: add --customers-from with its view and --tenant, "+
-			"or edit usage.tables", s.file)
+		return fmt.Errorf("%s already finds each tenant's customer in another way than weir init would. Add --tenant, "+
+			"and --customers-from with the view that those settings use, or edit usage.tables by hand", s.file)
 	}
 	if p.OldJob != "yes" {
 		return nil
@@ -212,7 +218,8 @@ func (s *site) admit(ctx context.Context, p *propose.Proposal, guessed bool) err
 			return err
 		}
 		if billed || known {
-			return fmt.Errorf("weir bills %s already: leave it to the job with weir usage cutover --back", m.Name)
+			return fmt.Errorf("weir bills the meter %s already, so --old-job yes can't apply to it. "+
+				"To hand the meter back to your job, run weir usage cutover --back", m.Name)
 		}
 	}
 	return nil
@@ -231,7 +238,8 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 		w.Say("Wrote %s.", s.file)
 	}
 	if s.ViewSQL != "" && (p.Convert || !s.configured()) || slices.Contains(s.Attached, p.TableSQL) {
-		w.Say("Next: copy any edits of your views weir.source_… into it. weir migrate up then previews the conversion.")
+		w.Say("Next: if you have edited the views weir.source_…, copy those edits into the settings. " +
+			"Then run weir migrate up, which previews the conversion.")
 		return nil
 	}
 	if err := a.Call(ctx, w, "migrate", "up"); err != nil {
@@ -251,14 +259,15 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 	}
 	switch {
 	case p.OldJob == "yes":
-		w.Say("Next: weir run. It sends nothing yet: docs/billing/cutover.md shows how to compare it with your job.")
+		w.Say("Next: weir run. It counts the usage, but sends nothing yet. docs/billing/cutover.md shows how to compare " +
+			"weir's numbers with your job's, and how to switch over.")
 	case s.keyless:
-		w.Say("Next: give weir the key of %s, and run weir usage meters --apply and weir run.", s.provider)
+		w.Say("Next: give weir your API key for %s, and run weir usage meters --apply and weir run.", s.provider)
 	default:
 		var said strings.Builder
 		if err := a.Call(ctx, &said, "usage", "meters", "--apply"); err != nil {
 			fmt.Fprint(w, said.String())
-			w.Say("Only the meters at %s aren't set up. To try again: weir usage meters --apply", s.provider)
+			w.Say("Everything is set up except the meters at %s. To try again: weir usage meters --apply", s.provider)
 			return err
 		}
 		w.Say("Next: weir run. %s bills a meter once a customer subscribes to a price on it.", s.provider)
@@ -274,7 +283,7 @@ func (s *site) adviseOnWAL(ctx context.Context, w kit.Text) error {
 	decodes, err := doctor.Decodes(ctx, s.app.DB.Pool)
 	if err == nil && !decodes {
 		w.Say("Relays can't read this server's WAL. Set wal_level = logical and restart Postgres, " +
-			"or let them poll with WEIR_REPLICATION_ENABLED=false. The bills are the same.")
+			"or let them poll with WEIR_REPLICATION_ENABLED=false. The bills are the same either way.")
 	}
 	return err
 }

@@ -27,7 +27,7 @@ func showTrial(w kit.Text, p *propose.Proposal) {
 	case trial.Customers == 0:
 		w.Say("Tried on %s, this would have billed nobody.", tried)
 	case p.At == "":
-		w.Say("Tried on %s. The counters hold this much, and weir bills only what they gain from now on:", tried)
+		w.Say("Tried on %s. These are the counters' current totals. weir bills only their increases from now on:", tried)
 	default:
 		w.Say("Tried on %s, this would have billed:", tried)
 	}
@@ -55,7 +55,7 @@ func showTrial(w kit.Text, p *propose.Proposal) {
 	}
 	showRowsWithoutCustomer(w, p)
 	if trial.Warning != "" {
-		w.Say("Warning: nobody would be billed, since %s. Before your first paying customer, that may be right.", trial.Warning)
+		w.Say("Warning: nobody would be billed, since %s. If you have no paying customer yet, that may be right.", trial.Warning)
 	}
 	fmt.Fprintln(w)
 }
@@ -65,11 +65,11 @@ func showRowsWithoutCustomer(w kit.Text, p *propose.Proposal) {
 	matching := trial.Rows - trial.LeftOut
 	if trial.Free+trial.UnknownTenant == 0 {
 		if matching > 0 {
-			w.Say("Every row found a customer.")
+			w.Say("Every row belongs to a customer.")
 		}
 		return
 	}
-	w.Say("%s of %s found no customer:", units.Thousands(fmt.Sprint(trial.Free+trial.UnknownTenant)), rowCount(matching))
+	w.Say("No customer was found for %s of %s:", units.Thousands(fmt.Sprint(trial.Free+trial.UnknownTenant)), rowCount(matching))
 	if trial.Free > 0 {
 		w.Say("  %s of tenants who don't pay, which are free", rowCount(trial.Free))
 	}
@@ -93,7 +93,7 @@ func (s *site) billsNobody(p *propose.Proposal) bool {
 
 // refuse ends a run whose proposal would have billed nobody. Only a run that was to apply it fails.
 func refuse(w kit.Text, p *propose.Proposal, apply bool, globals string) error {
-	const unless = "If that is right, add --allow-no-bills"
+	const unless = "To apply the settings anyway, add --allow-no-bills"
 	if apply {
 		return fmt.Errorf("nothing was changed, since nobody would be billed: %s. %s", p.Trial.Refusal, unless)
 	}
