@@ -23,10 +23,13 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 	checkAddress(wrong, at+".listen", s.Listen)
 	if host, port, err := net.SplitHostPort(s.Listen); err == nil {
 		taken := port != "0" && slices.Contains([]string{c.HTTP.Listen, c.HTTP.Webhooks, c.Usage.Ingest.Listen}, s.Listen)
-		wrong.Check(!taken, at+".listen", "%s is the address of another listener too: use one of its own", s.Listen)
+		wrong.Check(!taken, at+".listen", "%s is also used by another of weir's listeners: "+
+			"give the console an address of its own", s.Listen)
 		wrong.Check(setting.Loopback(host) || s.CertificateFile != "" || len(s.Proxy.Addresses) > 0, at+".listen",
-			"other machines can reach %s, and could read its tokens on their way: set http.console.certificate_file and key_file, or http.console.proxy.addresses", s.Listen)
-		wrong.Check(setting.Loopback(host) || s.HasUsers(), at+".users", "is missing: a console that other machines can reach needs it, users_file or proxy.user_header")
+			"other machines can reach %s, and sign-in tokens would cross the network unencrypted: "+
+				"set http.console.certificate_file and key_file, or http.console.proxy.addresses", s.Listen)
+		wrong.Check(setting.Loopback(host) || s.HasUsers(), at+".users", "is missing: "+
+			"other machines can reach the console, so set users, users_file or proxy.user_header")
 	}
 	wrong.Check(basePath.MatchString(s.BasePath), at+".base_path", "%s is not a path: begin and end it with a slash, as in /ops/weir/", s.BasePath)
 	checkError(wrong, at+".users", c.learnUsers(s.Users))
@@ -34,11 +37,15 @@ func (c *Config) validateConsole(wrong *setting.Problems) {
 	for _, address := range s.Proxy.Addresses {
 		network, err := parseNetwork(address)
 		wrong.Check(err == nil, at+".proxy.addresses", "%s is not an IP address or network: write it like 10.0.4.0/24", address)
-		wrong.Check(network.Bits() != 0 || s.Proxy.UserHeader == "", at+".proxy.addresses", "%s would let anybody claim any name: list only the proxy's addresses", address)
+		wrong.Check(network.Bits() != 0 || s.Proxy.UserHeader == "", at+".proxy.addresses", "%s covers all addresses, "+
+			"so anybody could sign in under any name: list only the proxy's addresses", address)
 	}
-	wrong.Check(s.Proxy.UserHeader == "" || len(s.Proxy.Addresses) > 0, at+".proxy.addresses", "is missing: without it, anybody could send proxy.user_header")
+	wrong.Check(s.Proxy.UserHeader == "" || len(s.Proxy.Addresses) > 0, at+".proxy.addresses", "is missing, "+
+		"so anybody could sign in by sending the header in proxy.user_header: list the proxy's addresses")
 	for _, key := range s.Redact {
-		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact", "%s is what pages show of a bill, and can't be hidden: remove it", setting.Text(key))
+		wrong.Check(!slices.Contains([]string{"customer", "meter", "value", "timestamp"}, key), at+".redact",
+			"%s can't be hidden, because the console needs it to show what is billed: remove it from this list",
+			setting.Text(key))
 	}
 	checkError(wrong, at+".database_url", c.connection(s.DatabaseURL))
 }
@@ -88,7 +95,8 @@ func (c *Config) learnUsers(s Secret) error {
 	for _, u := range s.Users() {
 		c.secrets.Add(u.Token.Reveal())
 		if seen[u.Token] {
-			return errors.New("two lines have the same token, so the record couldn't say who has acted: give each their own")
+			return errors.New("two lines have the same token, so the audit log couldn't tell these users apart: " +
+				"give each user a token of their own")
 		}
 		seen[u.Token] = true
 	}

@@ -13,21 +13,21 @@ func TestConsole(t *testing.T) {
 		want string // part of the error; "": none
 	}{
 		"loopback":          {[]string{"LISTEN=127.0.0.1:1"}, ""},
-		"in the open":       {[]string{"LISTEN=:1", ada}, "could read its tokens"},
+		"in the open":       {[]string{"LISTEN=:1", ada}, "set http.console.certificate_file and key_file"},
 		"with TLS":          {[]string{"LISTEN=:1", ada, "CERTIFICATE_FILE=c", "KEY_FILE=k"}, ""},
 		"without a key":     {[]string{"CERTIFICATE_FILE=c"}, "need each other"},
 		"behind a proxy":    {[]string{"LISTEN=:1", "PROXY_ADDRESSES=10.0.0.0/8, ::1", "PROXY_USER_HEADER=X"}, ""},
 		"for nobody":        {[]string{"LISTEN=:1", "PROXY_ADDRESSES=10.0.0.1"}, "http.console.users: is missing"},
-		"anybody's header":  {[]string{"PROXY_USER_HEADER=X"}, "anybody could send"},
-		"anybody's network": {[]string{"PROXY_USER_HEADER=X", "PROXY_ADDRESSES=0.0.0.0/0"}, "claim any name"},
+		"anybody's header":  {[]string{"PROXY_USER_HEADER=X"}, "http.console.proxy.addresses: is missing"},
+		"anybody's network": {[]string{"PROXY_USER_HEADER=X", "PROXY_ADDRESSES=0.0.0.0/0"}, "covers all addresses"},
 		"a proxy's name":    {[]string{"PROXY_ADDRESSES=proxy"}, "is not an IP address"},
-		"the same address":  {[]string{"LISTEN=127.0.0.1:9464"}, "use one of its own"},
+		"the same address":  {[]string{"LISTEN=127.0.0.1:9464"}, "an address of its own"},
 		"short token":       {[]string{ada + "\nbob read short"}, "line 2 is not a user"},
 		"unknown role":      {[]string{"USERS=ada admin " + token}, "line 1 is not a user"},
 		"shared token":      {[]string{ada + "\nbob read " + token}, "the same token"},
 		"both":              {[]string{ada, "USERS_FILE=f"}, "keep one of them"},
 		"another host":      {[]string{"BASE_PATH=//evil/"}, "is not a path"},
-		"can't be hidden":   {[]string{"REDACT=email,customer"}, "customer is what pages show of a bill, and can't be hidden"},
+		"can't be hidden":   {[]string{"REDACT=email,customer"}, "customer can't be hidden"},
 	} {
 		var env []string
 		for _, pair := range tt.env {

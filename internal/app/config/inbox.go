@@ -39,6 +39,7 @@ func (c *Config) validateInbox(wrong *setting.Problems) {
 	for name := range sorted.Map(c.Inbox.Consumers) {
 		keep := c.Inbox.Consumers[name].Keep
 		wrong.Check(keep > c.Repeats(name), setting.Path("inbox.consumers."+name+".keep"),
-			"%v: a message may come again for %v, and would take effect twice: lengthen it", keep, c.Repeats(name))
+			"%v is too short. A message can be delivered again for up to %v, and the consumer would then handle it twice: "+
+				"use a longer time than that", keep, c.Repeats(name))
 	}
 }

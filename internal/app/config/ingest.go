@@ -30,7 +30,8 @@ func (c *Config) validateIngest(wrong *setting.Problems) {
 	wrong.Add(at, i.Validate())
 	checkAddress(wrong, at+".listen", i.Listen)
 	wrong.Check(i.Listen == "" || i.Listen != c.HTTP.Listen && i.Listen != c.HTTP.Webhooks, at+".listen", "%s is also http.listen or http.webhooks: use an address of its own", i.Listen)
-	wrong.Check(i.Listen == "" || i.Token != "" || i.TokenFile != "", at+".token", "is missing: usage.ingest.listen needs it, or token_file")
+	wrong.Check(i.Listen == "" || i.Token != "" || i.TokenFile != "", at+".token", "is missing: "+
+		"usage.ingest.listen is set, so set token or token_file too")
 	checkError(wrong, at+".token", c.learnTokens(i.Token))
 }
 
@@ -51,7 +52,8 @@ func (c *Config) learnTokens(s Secret) error {
 	}
 	for i, token := range s.Lines() {
 		if !tokenShape.MatchString(token) {
-			return fmt.Errorf("line %d is not a token: use 32 characters or more of ASCII, without spaces, and after them nothing or tenants=NAME,NAME", i+1)
+			return fmt.Errorf("line %d is not a token: use 32 characters or more of ASCII, without spaces. "+
+				"To limit the token to some tenants, add a space and tenants=NAME,NAME", i+1)
 		}
 	}
 	return nil

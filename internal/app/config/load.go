@@ -81,7 +81,8 @@ func (o *overlay) checkTypes() {
 	seen := []string{"type", "order", "horizon"}
 	for _, t := range o.types {
 		if !laneName.MatchString(t.Name) || slices.Contains(seen, t.Name) {
-			o.refuse(Origin{}, "", fmt.Sprintf("%q can't be the name of an exporter's type, or two have it: this program must choose another one", t.Name))
+			o.refuse(Origin{}, "", fmt.Sprintf("%q isn't a valid name for an exporter's type, "+
+				"or two types have that name: rename the type in this program's code", t.Name))
 		}
 		seen = append(seen, t.Name)
 	}

@@ -37,11 +37,12 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []pr
 		}
 		holds := moved != nil && moved.holds || shared != nil && shared.holds
 		_, known := stored[name]
-		meanwhile := "Its usage waits"
+		meanwhile := "The meter's usage isn't billed"
 		if known && !holds {
-			meanwhile = "It keeps its stored rule"
+			meanwhile = "The meter keeps its previous settings"
 		}
-		p := count.MeterQuestion.New(d.fix+". Then restart the relays", "%s. %s until you answer", d.text, meanwhile)
+		p := count.MeterQuestion.New(d.fix+". Then restart the relays", "%s. %s until you fix this in the configuration",
+			d.text, meanwhile)
 		p.Meter = name
 		p.Unbilled = holds
 		all = append(all, p)

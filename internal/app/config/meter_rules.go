@@ -31,9 +31,10 @@ func (c *Config) undecided(name string, stored map[string]count.Meter) *doubt {
 		return nil
 	}
 	return &doubt{
-		text: fmt.Sprintf("the new meter %s must say what a billing period without a row bills", name),
-		fix: `Add "repeat: true" if its rows are levels that stay until they change, such as seats: the latest one is billed again. ` +
-			`Add "repeat: false" if they are samples: nothing is billed`,
+		text: fmt.Sprintf("the settings of the new meter %s don't say what to bill for a billing period in which no value "+
+			"is recorded", name),
+		fix: `Add "repeat: true" to bill the latest value again, as for seats, which stay until they change. ` +
+			`Add "repeat: false" to bill nothing for such a period, as for samples`,
 	}
 }
 
@@ -55,8 +56,9 @@ func (c *Config) lostLine(name string, stored map[string]count.Meter) *doubt {
 	for _, l := range lines {
 		if l.was != l.is && !c.writes(name, l.setting) {
 			return &doubt{
-				text: fmt.Sprintf("the meter %s has lost a line", name),
-				fix:  fmt.Sprintf(`Add "%s: %s" to bill it as before, or "%[1]s: %[3]s" to change that from the next full hour`, l.setting, l.was, l.is),
+				text: fmt.Sprintf("the meter %s no longer has the setting %s, and the default would change its bills",
+					name, l.setting),
+				fix: fmt.Sprintf(`Add "%s: %s" to bill it as before, or "%[1]s: %[3]s" to change that from the next full hour`, l.setting, l.was, l.is),
 			}
 		}
 	}
@@ -74,7 +76,8 @@ func (c *Config) endsLevels(ctx context.Context, db store.Queryer, name string, 
 		return nil, err
 	}
 	return &doubt{
-		text: fmt.Sprintf("another aggregate or other dimensions would end all levels of the meter %s", name),
+		text: fmt.Sprintf("the meter %s has a new aggregate or new dimensions, "+
+			"which would stop the billing of all its current levels (values that hold until they change, such as seats)", name),
 		fix: fmt.Sprintf(`Write "aggregate: %s" and "dimensions: [%s]" to bill them as before. If you mean to end them, add "end_levels_of: %s", `+
 			`and record each level again, dated at the next full hour`,
 			standing.Aggregate, strings.Join(standing.Dimensions, ", "), standing.Counting()),
@@ -96,8 +99,8 @@ func (c *Config) movedMeter(ctx context.Context, db store.Queryer, name string, 
 		}
 		if stays {
 			return &doubt{
-				text: fmt.Sprintf("the meter %s is billed through lane %s, which also sends its corrections and checks its invoices, "+
-					"and lane %s has the same account", name, was.Lane, m.Lane),
+				text: fmt.Sprintf("the meter %s can't move from lane %s to lane %s, which sends to the same account. "+
+					"The old lane must still send the meter's corrections and check its invoices", name, was.Lane, m.Lane),
 				fix: fmt.Sprintf(`Keep a lane named %s, and give the meter "lane: %[1]s" again`, was.Lane),
 			}, nil
 		}
@@ -110,8 +113,10 @@ func (c *Config) movedMeter(ctx context.Context, db store.Queryer, name string, 
 		return nil, err
 	}
 	d := &doubt{
-		text: fmt.Sprintf("the meter %s would go to another provider or account, and customers would pay both for this billing period", name),
-		fix: fmt.Sprintf(`Keep "lane: %s", and that lane's account. To move the meter, add the new way as a lane of its own, `+
+		text: fmt.Sprintf("the meter %s would go to another provider or account, "+
+			"and customers would be billed by both the old and the new one for this billing period", name),
+		fix: fmt.Sprintf(`Keep "lane: %s", and that lane's account. To move the meter, `+
+			`add the new provider or account as a separate lane, `+
 			`and see weir usage cutover --help`, was.Lane),
 	}
 	d.holds = was.Lane == m.Lane
@@ -128,8 +133,10 @@ func (c *Config) sharedLevel(name string, stored map[string]count.Meter) *doubt 
 			continue
 		}
 		d := &doubt{
-			text: fmt.Sprintf("the meters %s and %s both go to %s, which bills only the last value that it gets", name, other, c.Event(name)),
-			fix:  "Give each its own event, or record both under one meter, with a dimension if they add up",
+			text: fmt.Sprintf("the meters %s and %s both send to the provider's meter %s, "+
+				"but a meter of last values bills only one value for each customer", name, other, c.Event(name)),
+			fix: "Give each meter a different value for the setting event, or record both under one meter, " +
+				"with a dimension if their values should be added up",
 		}
 		if !c.goesAsStored(name, stored) {
 			return d
@@ -162,9 +169,11 @@ func (c *Config) secondPeak(name string, stored map[string]count.Meter) *doubt {
 	for other, o := range sorted.Map(c.Usage.Meters) {
 		if _, known := stored[other]; known && isPeak(o.Aggregate) && o.Lane == m.Lane && c.Event(other) == c.Event(name) {
 			return &doubt{
-				text: fmt.Sprintf("usage.meters.%s is new, and %s already bills its peak to the event %s, so customers would pay for both",
+				text: fmt.Sprintf("usage.meters.%s is new, and the meter %s already sends a maximum or a count of unique "+
+					"values to the same event %s, so customers would pay for both",
 					name, other, c.Event(name)),
-				fix: fmt.Sprintf("If %s is a new name, remove %s, whose rows are still counted; otherwise give %[1]s an event of its own", name, other),
+				fix: fmt.Sprintf("If %s is a new name for %s, remove the old meter from the settings; its rows are still "+
+					"counted. Otherwise give %[1]s an event of its own", name, other),
 			}
 		}
 	}

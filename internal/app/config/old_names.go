@@ -32,9 +32,10 @@ func (o *overlay) refuseOldName(from Origin, setting string) bool {
 		problem := "has another name now: write " + key
 		switch {
 		case key == "":
-			problem = "no longer exists, since relays pack old items without a setting: remove it, and any weekly REINDEX. " +
-				"With a short every, plan the disk anew by docs/operate/sizing.md, and raise reconcile.requests_per_hour " +
-				"if you want a daily comparison"
+			problem = "no longer exists, since relays now pack old items automatically: remove it, " +
+				"and any weekly REINDEX that you ran for it. If a meter has a short interval in its setting every, " +
+				"check your disk space against docs/operate/sizing.md. If you want a daily comparison with the provider's " +
+				"sums, raise reconcile.requests_per_hour"
 		case from.Kind == "env":
 			old := path.Ext(setting)[1:]
 			problem = "has another name now: write " + strings.TrimSuffix(from.Place, strings.ToUpper(old)) + strings.ToUpper(key)

@@ -64,8 +64,9 @@ func ownerOnly(path string, info fs.FileInfo, folder string) error {
 		return nil
 	}
 	if status.Uid != 0 && int(status.Uid) != os.Geteuid() && !mounted(status, folder) {
-		return fmt.Errorf("%s belongs to user %d, who could change it: run weir as that user, or give it to root with chown 0 %s; "+
-			"if that user needs it, first let them read it through its group", path, status.Uid, sanitize.Argument(path))
+		return fmt.Errorf("%s belongs to user %d, who could change it: run weir as that user, "+
+			"or give it to root with chown 0 %s. If that user still needs to read it, first give its group read access",
+			path, status.Uid, sanitize.Argument(path))
 	}
 	loose := info.Mode().Perm() & 0o022
 	if loose&0o020 != 0 && alone(status) {

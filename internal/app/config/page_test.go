@@ -9,7 +9,8 @@ import (
 
 const pageIntroduction = "# Settings\n\n" +
 	"[Configuration](../operate/configuration.md) says how to set and change these. If a row has a second key that ends in\n" +
-	"`_file`, you may put the value into a file, and name that instead. weir reads the file again when it changes.\n"
+	"`_file`, you may put the value into a file, and name that instead. weir reads the file again when it changes.\n" +
+	"The [glossary](glossary.md) explains weir's own words, such as lane, item and tenant.\n"
 
 // Page is the manual's list of settings. Unlike Table, it has one row for a secret and its file, and one for a setting
 // that is the same in three or more types of lane.

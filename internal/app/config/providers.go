@@ -113,7 +113,7 @@ func (c *Config) Polling(lane string) string {
 	case c.Account(lane).streams:
 		return "always, since stream is true"
 	}
-	return "while its items take the stream"
+	return "while it sends through Stripe's meter event stream"
 }
 
 // readsReports reports whether anything would learn that Stripe has dropped an event of a lane's stream.

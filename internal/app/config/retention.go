@@ -87,7 +87,8 @@ func (c *Config) warnRetention(lane string, warn warner) {
 	}
 	for _, key := range []string{".keep", ".forget_identities"} {
 		if c.Origin(at+key).Kind != "" {
-			warn(at+key, "removes nothing, because no relay confirms this lane's items: also set %s.remove to accepted, "+
+			warn(at+key, "removes nothing, because only confirmed items are removed, "+
+				"and no relay confirms this lane's items. To remove delivered items, set %s.remove to accepted, "+
 				"after reading docs/operate/retention.md", at)
 			return
 		}
@@ -104,14 +105,15 @@ func (c *Config) validateRetention(wrong *setting.Problems) {
 			least = leastMeteredKeep
 		}
 		wrong.Check(l.Keep < least || !l.ForgetIdentities || !c.CarriesUsage(rule.Lane), at+".forget_identities",
-			"the lane carries usage, which could then be billed twice: remove this setting")
+			"this lane sends usage, which could be billed twice if weir forgot which items it has sent: remove this setting")
 		fate := setting.Text("can be sent again")
 		if c.CarriesUsage(rule.Lane) { // such a lane keeps the identities of its removed items
-			fate = "waits for a person"
+			fate = "is held until you decide about it"
 		}
 		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal %s: use %v or more", l.Keep, fate, least)
 		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
-			"accepted doesn't go with reconcile.enabled, where an item stays accepted only if its hour needs a person: use confirmed")
+			"accepted can't be used while reconcile.enabled is true. It would remove items that the provider's sums "+
+				"haven't confirmed, which you may need to check: use confirmed")
 	}
 }
 

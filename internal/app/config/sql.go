@@ -151,7 +151,8 @@ func (c *Config) ExplainQuotes(refusal error) error {
 func (c *Config) warnSQL(warn warner) {
 	for _, l := range c.settings {
 		if l.holdsSQL() && strings.EqualFold(l.value.String(), "user") {
-			warn(l.path, `%[1]s is SQL for the database role's name: in YAML, write "'%[1]s'" for a text, or '"%[1]s"' for a column`,
+			warn(l.path, `in SQL, %[1]s means the name of the current database role: in YAML, write "'%[1]s'" for a text, `+
+				`or '"%[1]s"' for a column`,
 				l.value.String())
 		}
 	}

@@ -41,7 +41,7 @@ func (c *Config) validateTracing(wrong *setting.Problems) {
 func (c *Config) warnTracing(warn warner) {
 	t := &c.Tracing
 	if u, err := url.Parse(t.URL); err == nil && u.Scheme == "http" && !setting.Loopback(u.Hostname()) && (t.Headers != "" || t.HeadersFile != "") {
-		warn("tracing.url", "somebody in the network may read tracing.headers: use https")
+		warn("tracing.url", "is unencrypted, so somebody in the network may read tracing.headers: use https")
 	}
 }
 

@@ -22,5 +22,5 @@ type unread struct{ name string }
 func (*unread) Validate() error { return nil }
 
 func (u *unread) New(exporter.Lane) (exporter.Exporter, error) {
-	return nil, fmt.Errorf("this program is built without the destination %s: send with weir run", u.name)
+	return nil, fmt.Errorf("this program is built without the destination %s: use weir run to send that lane's items", u.name)
 }

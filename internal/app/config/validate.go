@@ -65,10 +65,11 @@ func (c *Config) validateReplication(wrong *setting.Problems) {
 	r := &c.Replication
 	wrong.Add("replication", r.Validate())
 	wrong.Check(r.StatusInterval <= r.WalSenderTimeout/2, "replication.status_interval",
-		"%v is more than half of replication.wal_sender_timeout (%v): one late confirmation would end the stream; lower it, or raise the timeout",
+		"%v is more than half of replication.wal_sender_timeout (%v): after one late status update, "+
+			"Postgres would close the replication connection. Lower this interval, or raise the timeout",
 		r.StatusInterval, r.WalSenderTimeout)
 	wrong.Check(r.MaxRetainedWAL == 0 || r.MaxRetainedWAL >= 64<<20, "replication.max_retained_wal",
-		"is less than the server may keep at any time: use 64MiB or more, or 0 for none")
+		"is less WAL than a healthy server may keep: use 64MiB or more, or 0 for no limit")
 }
 
 // validateLane checks a lane's own settings, and how they fit the others.
@@ -87,15 +88,18 @@ func (c *Config) validateLane(wrong *setting.Problems, name string, l *Lane) {
 	}
 	if f, ok := l.Settings.(exporter.Forgetful); ok {
 		wrong.Check(l.Horizon+c.Policy.Lease < f.Remembers(), horizon,
-			"%v and policy.lease (%v) add up to %v or more, after which what lane %s sends to may forget an identifier, and take or bill a repeated item twice; shorten one of them",
+			"%v and policy.lease (%v) add up to %v or more. After that time, "+
+				"the destination of lane %s may no longer recognise a repeated item, and process or bill it twice. "+
+				"Shorten one of the two settings",
 			l.Horizon, c.Policy.Lease, f.Remembers(), setting.Text(name))
 	}
 	timeout := c.timeout(name)
 	wrong.Check(c.Policy.Lease >= 2*timeout, "policy.lease",
-		"%v is less than twice %s.timeout (%v): another relay could claim an item that is still being sent; raise it, or lower the timeout",
+		"%v is less than twice %s.timeout (%v): another relay could claim an item that is still being sent. "+
+			"Raise policy.lease, or lower the timeout",
 		c.Policy.Lease, at, timeout)
 	wrong.Check(!c.Account(name).pollsReports || c.Reconcile.Enabled, at+".poll_error_reports",
-		"needs reconcile.enabled, because the reconciler polls the reports")
+		"needs reconcile.enabled, because relays fetch the error reports as part of reconciling: set it to true")
 }
 
 // timeout returns how long one call of a lane may take, or 0 if it has no such setting.
@@ -116,7 +120,8 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Check(c.Usage.CustomersQuery == "" || c.Usage.CustomersFrom == "", "usage.customers_query",
 		"is set besides usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
-		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, and late usage needs its window", c.Usage.KeepWindows)
+		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, "+
+			"and weir needs its sums of those days to bill late usage", c.Usage.KeepWindows)
 	c.Usage.Unbilled.validateChoices(wrong)
 	for name, m := range sorted.Map(c.Usage.Meters) {
 		at := setting.Path("usage.meters." + name)
@@ -124,7 +129,8 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 		wrong.Check(ok, at+".lane", "there is no lane %s%s", m.Lane, setting.Text(setting.DidYouMean(m.Lane, slices.Collect(maps.Keys(c.Lanes)))))
 		if ok && m.Feature != "" {
 			_, known := c.Features(m.Lane)[m.Feature]
-			wrong.Check(known, at+".feature", "%s is no feature of lanes.%s.stripe.mapping", m.Feature, setting.Text(m.Lane))
+			wrong.Check(known, at+".feature", "%s isn't one of the features in lanes.%s.stripe.mapping",
+				m.Feature, setting.Text(m.Lane))
 		}
 	}
 }

@@ -75,8 +75,8 @@ func (c *Config) warnLane(name string, l *Lane, warn warner) {
 		}
 	}
 	if c.Account(name).streams && !c.readsReports(name) {
-		warn(section+".stream", "is true, but nothing reads Stripe's error reports, which alone name the events that it drops: "+
-			"set poll_error_reports to true, or set up their webhook")
+		warn(section+".stream", "is true, but nothing reads Stripe's error reports, "+
+			"so weir wouldn't learn which events Stripe drops: set poll_error_reports to true, or set up their webhook")
 	}
 	if c.Account(name).webhooks && c.HTTP.Webhooks == "" {
 		warn(section+".webhook_secret", "has no effect, because http.webhooks is off")

@@ -38,7 +38,7 @@ func Flaw(text string) string {
 	for _, r := range text {
 		characters++
 		if unicode.Is(hidden, r) {
-			return fmt.Sprintf("holds %U at character %d, which can't be seen or told from another", r, characters)
+			return fmt.Sprintf("contains %U at character %d, which is invisible or looks like another character", r, characters)
 		}
 	}
 	switch {
