@@ -27,10 +27,11 @@ func adoptCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "adopt [HISTORY | --lane LANE [TOKEN]]",
 		Short: "Let weir send from a copy of the database, or to a new destination",
-		Long: `Show whether this database is the original or a copy: restored, cloned, loaded from a dump, or
-configured with another home. Relays send nothing from a copy, because the original may still
-be in use and both would bill. If the original is gone, or this copy replaces it, adopt the
-copy: run the command that weir adopt prints. HISTORY is the id of this copy.
+		Long: `Show whether this database is the original or a copy. It is a copy if it was restored, cloned or
+loaded from a dump, or if the setting home names another environment. Relays send nothing from a
+copy, because the original may still be in use, and customers would be billed twice. If the original
+is gone, or this copy replaces it, adopt the copy: run the command that weir adopt prints. HISTORY
+is the id of this copy.
 
 The original may have sent items that the copy shows as unsent, or that the copy lacks and you
 enqueue again. weir resends recent items, since Stripe ignores a repeated identifier for 24
@@ -82,7 +83,8 @@ func adopt(ctx context.Context, a *kit.App) error {
 	}
 	a.Action.Token = h.History
 	if a.Action.Stale() != nil {
-		return action.Inputf("this database has another history: run weir adopt without arguments to see it")
+		return action.Inputf("that isn't the id (HISTORY) of this copy of the database: " +
+			"run weir adopt without arguments to see the id")
 	}
 	if err := a.Action.Do(func() error { return looker.Adopt(ctx, f, a.Action.By) }); err != nil {
 		return err
@@ -92,22 +94,25 @@ func adopt(ctx context.Context, a *kit.App) error {
 	w := a.Result(h)
 	if h.Adopted {
 		w.Say("%s adopted this database. Relays start to send from it within seconds.\n"+
-			"Items that the original may have sent too long ago may become uncertain: resolve them with weir recover.", a.Action.By.Actor)
+			"Older items that the original database may already have sent can become uncertain, "+
+			"since sending them again could bill them twice.\nResolve those with weir recover.", a.Action.By.Actor)
 		return nil
 	}
-	w.Say("This database %s.\n\nhistory here   %s\nhistory known  %s", h.Kind, h.History, h.Known)
+	w.Say("This database %s.\n\nid of this copy  %s\nid on record     %s", h.Kind, h.History, h.Known)
 	if !h.SeenAt.IsZero() {
-		w.Say("relay seen     %s", h.SeenAt)
+		w.Say("relay last seen  %s", h.SeenAt)
 	}
 	if h.Sends {
 		w.Say("\nRelays send from here; there is nothing to adopt.")
 		if f.Kind == home.Same && f.Server.Now.Sub(f.Server.Started) < 24*time.Hour && f.Record.Since.Before(f.Server.Started) {
-			w.Say("If its server was started from a recent backup all the same, say so, and wait a minute before you enqueue\n"+
-				"lost items again:\n\n  weir adopt %s --reason …", h.History)
+			w.Say("weir can't always detect a restore from a recent backup. If you have restored this server,\n"+
+				"run this command, and wait a minute before you enqueue lost items again:\n\n  weir adopt %s --reason …",
+				h.History)
 		}
 		return nil
 	}
-	w.Say("\nRelays send nothing from here. If this copy is to take the place of the original:\n\n  weir adopt %s --reason …", h.History)
+	w.Say("\nRelays send nothing from here. If this copy replaces the original database, run:\n\n  weir adopt %s --reason …",
+		h.History)
 	return nil
 }
 
@@ -156,7 +161,8 @@ func moveLane(ctx context.Context, a *kit.App, name string) error {
 	}
 	w := a.Result(m)
 	if m.Moved {
-		w.Say("%s moved lane %s to: %s\nRelays with the old destination stop sending within half a minute, and then the new ones start.", act.By.Actor, m.Lane, m.To)
+		w.Say("%s moved lane %s to: %s\nRelays with the old destination stop sending within half a minute, "+
+			"and then relays with the new destination start.", act.By.Actor, m.Lane, m.To)
 		return nil
 	}
 	for _, from := range m.From {

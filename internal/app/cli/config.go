@@ -62,7 +62,7 @@ func configShowCommand() *kit.Command {
 			for _, s := range settings {
 				lane, isPolling := strings.CutSuffix(strings.TrimPrefix(s.Path, "lanes."), ".stripe.poll_error_reports")
 				if isPolling && a.Settings.Polling(lane) != "" {
-					s.Origin += ": the lane polls " + a.Settings.Polling(lane)
+					s.Origin += ": the lane still polls for error reports " + a.Settings.Polling(lane)
 				}
 				t.Row(s.Path, s.Value, s.Origin)
 			}

@@ -24,10 +24,11 @@ func doctorCommand() *kit.Command {
 		Long: `Check everything that weir needs, mostly by trying it. doctor connects as the relay does. In a
 transaction that it rolls back, it enqueues an item, claims it and saves outcomes. It streams from a
 temporary slot, and contacts each lane's destination: at a billing provider, it checks the key and meters.
-In an operator's or a reader's role, it reads the privileges of the relays' role instead of trying them,
-and skips the checks that need a secret file which it can't read.
+
+If you run doctor with an operator's or a reader's database role, it looks up the privileges of the relays'
+role instead of trying them. It also skips the checks that need a secret file which it can't read.
 With several databases it checks all, and compares them, unless --database picks one.
-On the schema of an earlier release, it only lists the steps of the upgrade that this installation needs.
+If the schema is from an earlier release, doctor only lists the steps that you need to upgrade.
 
 The checks leave only a gap in the item ids, and an empty message in the write-ahead log that
 tests whether commits complete. The exit code is 3 if a check fails.`,

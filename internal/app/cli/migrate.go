@@ -36,18 +36,20 @@ func migrateUpCommand() *kit.Command {
 weir's, or the publication weir, restore it. Several processes may run this at once: one works, and
 the others wait.
 
-It then makes the database agree with usage.tables, usage.customers_query and subscriptions, so run
-it after your own migrations. Absent settings change nothing. If it would stop billing a meter,
-convert an attachment, replace a view, or begin or cease to move the rows of an outbox table, it
-applies no setting, shows a preview and exits with 3.
+The command then applies the settings usage.tables, usage.customers_query and subscriptions to the
+database. They refer to your tables, so run it after your own migrations. Absent settings change
+nothing. Some changes need your confirmation: to stop billing a meter, convert an attached table,
+replace a view, or start or stop moving the rows of an outbox table. The command then applies no
+setting, shows a preview and exits with 3.
 
-A schema from pg_dump --schema-only becomes a new installation, with its attached tables.
-weir.usage_so_far knows the configured meters from now on, even before a relay has run.
+If the schema was loaded from pg_dump --schema-only, the command makes it a new installation, with the
+same attached tables. It also stores the configured meters, so that the SQL function weir.usage_so_far
+works before a relay has run.
 
 Producers keep running. If a migration can't get a lock within --lock-timeout, it stops waiting so
 that it doesn't block them. It then retries for up to ten minutes. To upgrade from an earlier
-release, stop its relays first: while one runs, no database is changed. If the upgrade has steps for
-this installation, it shows them in a preview, and exits with 3.
+release, stop its relays first: while one runs, no database is changed. If you must take steps before
+the upgrade, the command shows them in a preview, and exits with 3.
 
 With several databases it migrates all, unless --database picks one. If it fails in some, the
 others are migrated all the same: run it again.`,
@@ -82,7 +84,7 @@ others are migrated all the same: run it again.`,
 	}
 	c.DurationVar(&lockTimeout, "lock-timeout", migrations.DefaultLockTimeout, "how long to wait for a lock; producers and relays may be blocked that long")
 	c.BoolVar(&allowPublished, "allow-published", false,
-		"install although a publication would include weir's tables; its consumers accept new tables")
+		"install although an existing publication would include weir's tables; use it only if its subscribers accept new tables")
 	c.BoolVar(&allowUnreadable, "allow-unreadable", false, "install although pg_dump would then fail for a role that can dump the database")
 	return c
 }
@@ -103,7 +105,8 @@ func migrating(a *kit.App, label string, lockTimeout time.Duration) migrations.O
 		},
 		Blocked: func(holder string) {
 			if holder != told {
-				a.Stderr.Say("%sA table is in use; letting others pass, and trying again. The oldest transaction: %s", where, holder)
+				a.Stderr.Say("%sA table is in use. weir stops waiting for its lock, so that other queries can run, "+
+					"and then tries again. The oldest transaction: %s", where, holder)
 			}
 			told = holder
 		},
@@ -283,7 +286,8 @@ func printUpgrade(w kit.Text, u *Upgrade) {
 			fmt.Fprint(w, "\n", strings.TrimRight(p.Statement, ";\n"), ";\n")
 		}
 	case len(u.Restored) > 0:
-		w.Say("Applied from the source: %s. Now run weir migrate roles, since a new function or view has no grants.", strings.Join(u.Restored, ", "))
+		w.Say("Recreated from this program's definitions: %s. Now run weir migrate roles, "+
+			"since a new function or view has no grants.", strings.Join(u.Restored, ", "))
 	case len(u.Applied) == 0 && !u.Publication:
 		w.Say("The schema is up to date.")
 	}

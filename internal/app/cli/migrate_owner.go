@@ -22,7 +22,7 @@ func upgradeAsOwner(ctx context.Context, db *admin.Database, o migrations.Option
 	u, err := upgrade(ctx, db, o)
 	if s.Owner != "" && !s.Owns && pgerr.Is(err, "42501") {
 		return nil, fmt.Errorf("the schema weir belongs to %[1]s, and this command works as %[2]s: connect as %[1]s. "+
-			"If that was the login of an earlier deployment, and %[2]s is meant to own the schema, "+
+			"If %[1]s was the login of an earlier deployment, and %[2]s is meant to own the schema, "+
 			"have an administrator run REASSIGN OWNED BY %[1]s TO %[2]s", s.Owner, s.Role)
 	}
 	return u, err
@@ -31,8 +31,9 @@ func upgradeAsOwner(ctx context.Context, db *admin.Database, o migrations.Option
 func announceOwner(s doctor.Ownership) string {
 	text := "The role " + s.Role + " will own the schema weir, so later migrations must run as that role."
 	if s.Expires {
-		text += " Its login expires. If the next deployment has another, have an administrator run REASSIGN OWNED BY " +
-			s.Role + " TO a role that lasts, and give each login that role with ALTER ROLE … SET role."
+		text += " That role's login expires. If your next deployment logs in as another role, have an administrator run " +
+			"REASSIGN OWNED BY " + s.Role + " TO a permanent role. Then make each login use the permanent role, " +
+			"with ALTER ROLE … SET role."
 	}
 	return text
 }

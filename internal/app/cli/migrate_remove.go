@@ -22,8 +22,8 @@ else uses. It also removes what DROP SCHEMA has left behind. For a role that you
 prints the statement for an administrator.
 
 Stop the producers, let a relay send what is left, and stop the relays. The command refuses while
-usage is unsent, a relay streams, or an object of yours depends on weir. Run it as the owner of the
-schema and of those tables, which it locks for a moment.
+usage is unsent, a relay reads the WAL, or an object of yours depends on weir. Run it as the owner of
+the schema and of the tables with weir's columns or triggers, which it locks for a moment.
 
 The preview lists everything and prints a token. --yes --token removes exactly that.`,
 		Confirm: action.Unsigned,
@@ -38,7 +38,9 @@ func uninstall(ctx context.Context, a *kit.App, loseUnsent bool) error {
 		DB:         a.DB.Pool,
 		Stream:     lanes.Replication(a.Settings, a.DB.Logger),
 		LoseUnsent: loseUnsent,
-		Blocked:    sync.OnceFunc(func() { a.Stderr.Say("A table is in use; letting others pass, and trying again.") }),
+		Blocked: sync.OnceFunc(func() {
+			a.Stderr.Say("A table is in use. weir lets other queries run, and then tries again.")
+		}),
 	}
 	p, err := r.Plan(ctx)
 	if err == nil && !p.Refused {
@@ -54,9 +56,10 @@ func uninstall(ctx context.Context, a *kit.App, loseUnsent bool) error {
 	case len(p.Obstacles) > 0:
 		return errors.New("weir can't be removed yet, and nothing was changed")
 	case p.Refused:
-		return errors.New("usage is unsent, so nothing was changed: send it, or add --lose-unsent")
+		return errors.New("some usage is unsent, so nothing was changed: let a relay send it, " +
+			"or add --lose-unsent to leave it unbilled for good")
 	case len(p.Failed) > 0:
-		return errors.New("something is left: have an administrator run the statements above")
+		return errors.New("some objects couldn't be removed: have an administrator run the statements above")
 	}
 	return nil
 }
@@ -77,7 +80,7 @@ func printRemoval(a *kit.App, w kit.Text, u *removal.Plan) {
 		w.Say("The %s %s stays: %s.", t.Kind, t.Name, t.Why)
 	}
 	for _, t := range u.Failed {
-		w.Say("The %s %s is left: %s\n  → %s", t.Kind, t.Name, t.Why, t.Statement)
+		w.Say("The %s %s couldn't be removed: %s\n  → %s", t.Kind, t.Name, t.Why, t.Statement)
 	}
 	for _, name := range u.Callers {
 		w.Say("Your function %s names the schema weir, and may fail without it.", name)

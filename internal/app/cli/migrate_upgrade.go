@@ -67,7 +67,7 @@ func confirmUpgrade(ctx context.Context, a *kit.App) error {
 	w := a.Result(preview)
 	printSteps(w, preview.Upgrades)
 	if hasOldNames {
-		return action.Inputf("nothing was changed: correct the old names first")
+		return action.Inputf("nothing was changed: first update the outdated settings that are listed above")
 	}
 	if err := refuseRelays(a, all, relays); err != nil {
 		return err

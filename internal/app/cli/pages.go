@@ -14,8 +14,8 @@ func consoleCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "console",
 		Short: "Serve the web console until stopped",
-		Long: `Serve web pages that show whether usage is being billed, and let you fix the items that need a
-person. The console needs only the database, and sends no items itself.
+		Long: `Serve web pages that show whether usage is being billed, and let you fix the items that weir
+couldn't send. The console needs only the database, and sends no items itself.
 
 It listens on 127.0.0.1:9465, and prints a one-time link to sign in. For a team, set
 http.console.listen and http.console.users: then weir run serves the same pages.`,
@@ -27,7 +27,7 @@ http.console.listen and http.console.users: then weir run serves the same pages.
 			}
 			actor = action.Actor(actor)
 			if actor == "" && !settings.HTTP.Console.HasUsers() {
-				return action.Inputf("your name is unknown: add --actor")
+				return action.Inputf("weir can't tell your user name, which it needs for the audit log: add --actor NAME")
 			}
 			with := daemon.Config{Settings: settings, Version: readBuild().Version, Logger: a.Logger(settings), Features: a.Features}
 			return daemon.Console(ctx, with, actor, func(address string) {

@@ -40,7 +40,7 @@ until none is due, and exits. The exit code is 1 if it couldn't finish, as in a 
 		Run: func(ctx context.Context, a *kit.App) error { return deliver(ctx, a, once, flush) },
 	}
 	c.BoolVar(&once, "once", false, "send what is due, then exit")
-	c.BoolVar(&flush, "flush", false, "with --once: also send the usage of windows that are still open")
+	c.BoolVar(&flush, "flush", false, "with --once: also send raw usage that isn't due yet, such as that of the current hour")
 	return c
 }
 
@@ -53,7 +53,8 @@ func deliver(ctx context.Context, a *kit.App, once, flush bool) error {
 			return file
 		}
 		return newSpool(file, func(lost int64) {
-			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nobody read the relay's standard error: check its log collector")
+			slog.Warn("lines of the log dropped", "lines", lost, "hint", "nothing was reading the relay's standard error: "+
+				"check its log collector")
 		})
 	})
 	all, err := a.OpenAll(func(c *config.Config) (*connect.Pool, error) {

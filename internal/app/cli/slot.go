@@ -15,7 +15,8 @@ import (
 
 // slotCommand returns weir slot, which shows, creates and drops the replication slot.
 func slotCommand() *kit.Command {
-	return kit.Group("slot", "Show, create or drop the replication slot", slotStatusCommand(), slotCreateCommand(), slotDropCommand())
+	return kit.Group("slot", "Show, create or drop the replication slot",
+		slotStatusCommand(), slotCreateCommand(), slotDropCommand())
 }
 
 func slotStatusCommand() *kit.Command {

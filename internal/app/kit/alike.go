@@ -35,7 +35,7 @@ func (a *Alike[T]) Add(key, label string, said T) {
 // PrintOthers names the databases besides the first.
 func (s *Similar[T]) PrintOthers(w Text, indent string) {
 	if others := s.Labels[1:]; len(others) > 0 {
-		w.Say("%sLikewise in %s: --database LABEL shows each.", indent, config.Some(others))
+		w.Say("%sLikewise in %s. To see one of these databases, add --database LABEL.", indent, config.Some(others))
 	}
 }
 

@@ -167,7 +167,8 @@ func (a *App) Connect(ctx context.Context, on Scope) error {
 		err = Reach(ctx, url, d.Pool)
 	}
 	if err != nil && first {
-		return fmt.Errorf("not compared: database %s keeps the invoice lines: %w", label, err)
+		return fmt.Errorf("invoices weren't compared, because database %s, which stores the invoice lines, can't be reached: %w",
+			label, err)
 	}
 	return err
 }

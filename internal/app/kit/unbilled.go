@@ -22,5 +22,5 @@ func (w Text) Unbilled(usage unbilled.Usage, mostTenants int) {
 		}
 		t.Row(cmp.Or(l.Meter, "–"), Short(l.Label, 60), l.Quantity, rows, reason)
 	}
-	t.PrintBetween("\nNot billed until somebody acts:\n", "")
+	t.PrintBetween("\nNot billed until you fix the cause:\n", "")
 }

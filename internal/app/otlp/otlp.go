@@ -122,7 +122,8 @@ func (s *sender) tell() {
 	}
 	hint := "check tracing.url and the collector"
 	if s.cause == nil {
-		s.cause, hint = errors.New("spans come faster than the collector takes them"), "lower tracing.sample, or the producers' own"
+		s.cause, hint = errors.New("spans come faster than the collector takes them"), "lower tracing.sample, "+
+			"or the sampling rate of the applications that enqueue items"
 	}
 	s.log.Warn("spans dropped; items are delivered all the same", "spans", n, "error", s.cause, "hint", hint)
 	s.cause, s.told = nil, time.Now()

@@ -80,7 +80,7 @@ func Billed(ctx context.Context, db *admin.Database, otherLanes ...string) (*Bil
 	}
 	for _, w := range progress.Waiting {
 		if w.Held != "" {
-			b.lacks("usage of meter %q is held as %s: see weir usage status", w.Meter, w.Held)
+			b.lacks("usage of meter %q can't be billed yet (reason: %s): see weir usage status", w.Meter, w.Held)
 		}
 	}
 	return b, err
@@ -132,7 +132,7 @@ func (b *Bill) addLane(ctx context.Context, db *admin.Database, lane string) err
 		default:
 			e.FirstAttempt = e.Untried
 			if held := limits.Hold(ctx, &e.Item, e.Meter, e.Value.String()); held != nil && !e.Arrived() {
-				b.lacks("%s would wait for a person: %s", itemName(e.ID, e.SubjectRef, e.TenantKey), held.Detail)
+				b.lacks("%s would be held until you approve it: %s", itemName(e.ID, e.SubjectRef, e.TenantKey), held.Detail)
 				return
 			}
 			add(e.Usage, event{Value: e.Value, At: e.At, Rank: e.Rank(), dimensions: dimensionsOf(e.Payload)})

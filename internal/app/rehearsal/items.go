@@ -51,7 +51,7 @@ func (b *Bill) addItems(ctx context.Context, db *admin.Database, otherLanes []st
 		name := itemName(it.ID, it.SubjectRef, it.TenantKey)
 		switch {
 		case it.State == machine.Quarantined, it.State == machine.Rejected:
-			b.lacks("%s is %s, and waits for a person: %s", name, it.State, it.Reason)
+			b.lacks("%s is %s, so no relay sends it: %s", name, it.State, it.Reason)
 		case it.State == machine.Pending && LacksLane(db.Settings, known, it.Lane):
 			b.lacks("%s is for the lane %q, which the settings lack, so no relay sends it%s",
 				name, it.Lane, setting.DidYouMean(it.Lane, known))

@@ -44,7 +44,7 @@ func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
 			return err
 		}
 		if records.Mode() != "test" {
-			return fmt.Errorf("lane %s is live, so nothing was changed: use a test key, or none", lane)
+			return fmt.Errorf("lane %s is in live mode, so nothing was changed: use a test API key, or no key", lane)
 		}
 	}
 	if _, err := db.Exec(ctx, refuseLiveSQL); err != nil {

@@ -36,7 +36,7 @@ func (b *Bill) checkMeters(c *config.Config) {
 	for _, l := range b.Lines {
 		if meant := setting.Nearest(l.Meter, known); meant != "" && !slices.Contains(known, l.Meter) {
 			b.lacks("%s of customer %q is for the meter %q, which the settings lack: did you mean %s? "+
-				"If the provider has both, add this one to the settings", l.Quantity, l.Customer, l.Meter, meant)
+				"If the provider has both meters, add the missing one to the settings", l.Quantity, l.Customer, l.Meter, meant)
 		}
 	}
 }

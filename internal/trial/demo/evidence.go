@@ -48,7 +48,8 @@ func (e *Evidence) Err() error {
 		}
 	}
 	if missing != nil {
-		return fmt.Errorf("the evidence lacks %s: please report this with the output above", strings.Join(missing, ", "))
+		return fmt.Errorf("the demo expected, but didn't find, %s: please report this with the output above",
+			strings.Join(missing, ", "))
 	}
 	return nil
 }
@@ -94,7 +95,7 @@ func (d *Demo) evidence(ctx context.Context) (*Evidence, error) {
 		return nil, err
 	}
 	if err := d.seller.Report("somebody-else-1", meter, customerDrift, 5, hour.Add(time.Minute)); err != nil {
-		return nil, fmt.Errorf("report usage past weir: %w", err)
+		return nil, fmt.Errorf("report usage directly to the sandbox: %w", err)
 	}
 	if err := d.relay.AwaitTrue(ctx, d.pool, atRestSQL); err != nil {
 		return nil, fmt.Errorf("wait for the corrections: %w", err)

@@ -32,7 +32,8 @@ func (lines Lines) Err() (err error) {
 	}
 	for _, l := range lines {
 		if l.Invoiced != l.Rows || l.Expected != l.Rows || l.Status != "equal" {
-			err = errors.Join(err, fmt.Errorf("%s has rows of %s and is invoiced %s; weir expects %s (%s): please report this with the output above",
+			err = errors.Join(err, fmt.Errorf("%s has recorded usage of %s and is invoiced %s; weir expects %s (%s): "+
+				"please report this with the output above",
 				l.Customer, l.Rows, l.Invoiced, l.Expected, l.Status))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/connect"
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/internal/trial/script"
@@ -25,7 +26,7 @@ import (
 // relay keeps running.
 func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, d.options.Deadline,
-		fmt.Errorf("the demo did not finish within %v: the machine may be overloaded", d.options.Deadline))
+		fmt.Errorf("the demo did not finish within %s: the machine may be overloaded", units.Duration(d.options.Deadline)))
 	defer cancel()
 	stopShowing := script.Repeat(ctx, showEvery, showEvery, func() error { d.step(""); return nil })
 	defer stopShowing() //nolint:errcheck // no step fails

@@ -40,7 +40,7 @@ func (d *Demo) usage(ctx context.Context) (*Usage, error) {
 	produced := make(chan error, 1)
 	go func() { produced <- m.run(ctx) }()
 	if err := d.killInCut(ctx); err != nil {
-		return nil, fmt.Errorf("kill the relay in a cut: %w", err)
+		return nil, fmt.Errorf("kill the relay while it counts: %w", err)
 	}
 	if err := d.start(ctx); err != nil {
 		return nil, fmt.Errorf("wait for the relay after the kill: %w", err)

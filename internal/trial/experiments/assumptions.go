@@ -104,10 +104,11 @@ var assumptions = []assumption{
 		effect: "Customers would pay for events that you have cancelled. Send a negative value instead.",
 	},
 	{
-		name:   "cancellation_repeat",
-		claim:  "The reply to a repeated cancellation says that it is done",
-		judge:  judgeRepeatedCancellation,
-		effect: "The bill stays right. After a lost reply, a cancellation would wait for a person although it is done.",
+		name:  "cancellation_repeat",
+		claim: "The reply to a repeated cancellation says that it is done",
+		judge: judgeRepeatedCancellation,
+		effect: "The bill stays right. After a lost reply, weir would ask you to resolve a cancellation that Stripe has " +
+			"already made.",
 
 		harmless: true,
 	},
@@ -116,7 +117,7 @@ var assumptions = []assumption{
 		claim:  "A timestamp 4 minutes ahead is accepted, and counts",
 		needs:  hourKept,
 		judge:  judgeNearFuture,
-		effect: "Usage from a clock that is slightly ahead would be billed later, wait for a person, or be lost.",
+		effect: "Usage from a clock that is slightly ahead would be billed later, be held until you send it again, or be lost.",
 	},
 	{
 		name:   "future",

@@ -171,9 +171,9 @@ func (o *observation) compare(got decimal.Decimal, want, most string) finding {
 	case !right && waited >= o.patience:
 		return differs("Stripe's sum is %s instead of %s, although it counted a later event %s ago.", got, want, seconds(waited))
 	case o.last.Kind == 0:
-		return notChecked("The test ended before Stripe had added up.")
+		return notChecked("The test ended before Stripe's sums were complete.")
 	case !o.last.accepted():
-		return notChecked("The last event, which shows when Stripe has added up, wasn't accepted: %s", o.last.Detail)
+		return notChecked("Stripe didn't accept the test's last event, which shows when its sums are complete: %s", o.last.Detail)
 	case o.sumsFailure.err != nil:
 		f := notChecked("The sums couldn't be read: %v", o.sumsFailure.err)
 		f.pending = !o.sumsFailure.denied()

@@ -138,7 +138,8 @@ SELECT current_setting('track_commit_timestamp')::boolean, EXISTS (SELECT FROM w
 	case err != nil:
 		return err
 	case !stamped:
-		return errors.New("the server doesn't keep commit times, which latency is measured from: set track_commit_timestamp = on and restart it, or leave out the database for a private cluster")
+		return errors.New("the server doesn't keep commit times, which latency is measured from: " +
+			"set track_commit_timestamp = on and restart it, or leave out --database-url to use a private Postgres")
 	case used && !r.Options.Force:
 		return errors.New("the database already has items, and a bench adds many: name an empty one, or use --force")
 	}
@@ -212,7 +213,8 @@ func (r *Rig) Start(ctx context.Context, c RelaySettings) (*process.Relay, error
 	err = relay.Await(ctx, func() (bool, error) {
 		s, _ := relay.Status(ctx) // it may not listen yet
 		if slices.Contains([]string{"sweeping", "polling", "failing"}, s.Stream.Mode) {
-			return false, fmt.Errorf("it can't stream from this server, so leave out the database for a private cluster: %s", s.Stream.Reason)
+			return false, fmt.Errorf("the relay can't read this server's WAL, "+
+				"so leave out --database-url to use a private Postgres: %s", s.Stream.Reason)
 		}
 		return s.Stream.Mode == "streaming", nil
 	})

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
 	"github.com/weir-relay/weir/machine"
@@ -47,7 +48,7 @@ func MeasureSoak(ctx context.Context, o SoakOptions) (_ *Soak, err error) {
 	if !o.toWebhook() {
 		s.Latency = Milliseconds(o.Latency)
 	}
-	r.Step(fmt.Sprintf("%.0f %ss/s for %v", o.Rate, s.unit(), o.Duration))
+	r.Step(fmt.Sprintf("%.0f %ss/s for %s", o.Rate, s.unit(), units.Duration(o.Duration)))
 	if err := m.measure(ctx, s); err != nil {
 		return nil, err
 	}
@@ -246,7 +247,7 @@ func (o SoakOptions) check() error {
 	case o.Provider != "stripe" && o.Provider != "metronome":
 		return fmt.Errorf("there is no provider %q: use stripe or metronome", o.Provider)
 	case o.Stream && (o.toWebhook() || o.Provider != "stripe"):
-		return errors.New("--stream needs a way to Stripe: --way items, or --way usage with --provider stripe")
+		return errors.New("--stream only works with Stripe: use --way items, or --way usage with --provider stripe")
 	case o.Way != "usage" && (o.Provider != "stripe" || o.hasFaults()):
 		return errors.New("--provider, --kill and --outage need --way usage")
 	case o.Way != "usage" && o.Followed:
@@ -258,9 +259,10 @@ func (o SoakOptions) check() error {
 	case o.Latency < 0:
 		return errors.New("--latency must not be negative")
 	case o.Every < time.Second || o.Every > longestEvery:
-		return fmt.Errorf("--every must be from 1s to %v", longestEvery)
+		return fmt.Errorf("--every must be from 1s to %s", units.Duration(longestEvery))
 	case o.Outage < 0 || o.Outage > o.Duration/3:
-		return fmt.Errorf("--outage must fit into the last third of the run: use at most %v, or a longer --duration", o.Duration/3)
+		return fmt.Errorf("--outage must fit into the last third of the run: use at most %s, or a longer --duration",
+			units.Duration(o.Duration/3))
 	case o.Distance < 0:
 		return errors.New("--distance must not be negative")
 	case o.Interval <= 0:
@@ -441,7 +443,7 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 
 // hold waits until the relay has read all of the log, and then for d. It returns the most memory that the relay has had.
 func (r *Rig) hold(ctx context.Context, relay *process.Relay, d time.Duration) (int64, error) {
-	r.Step(fmt.Sprintf("watching it for %v", d))
+	r.Step(fmt.Sprintf("watching it for %s", units.Duration(d)))
 	err := relay.Await(ctx, func() (bool, error) {
 		s, err := relay.Status(ctx)
 		return err == nil && s.Stream.Mode == "streaming" && s.Stream.LagBytes == 0, nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/base/fetch"
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 	"github.com/weir-relay/weir/internal/trial/process"
 )
@@ -62,7 +63,7 @@ func (m *soaking) takeDown(ctx context.Context, provider usageProvider) error {
 	if err := wait.For(ctx, 2*m.load.Duration/3); err != nil {
 		return err
 	}
-	m.Step("taking the provider down for " + m.load.Outage.String())
+	m.Step("taking the provider down for " + units.Duration(m.load.Outage))
 	provider.Down(true)
 	defer provider.Down(false)
 	return wait.For(ctx, m.load.Outage)

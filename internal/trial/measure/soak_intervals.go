@@ -144,7 +144,7 @@ func (s *Soak) intervalRows() [][]string {
 	for _, in := range s.Intervals {
 		name := fmt.Sprintf("  until %.0f s", in.Until)
 		if in.Snapshot {
-			name += ", beside a snapshot"
+			name += ", with an old snapshot"
 		}
 		if in.Kill {
 			name += ", with a kill"

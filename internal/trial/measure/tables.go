@@ -62,7 +62,7 @@ func (s *Soak) Rows() [][]string {
 		{"lost", fmt.Sprint(s.Lost), "must be 0"},
 		{"billed twice", fmt.Sprint(s.Twice), "must be 0"},
 		{"stale writes", fmt.Sprint(s.Stale)},
-		{"log written an " + s.unit(), fmt.Sprintf("%.0f B", s.Expense.WALBytes)},
+		{"WAL written per " + s.unit(), fmt.Sprintf("%.0f B", s.Expense.WALBytes)},
 		{"HOT updates", fmt.Sprintf("%.2f", s.Expense.HOT)},
 		{"CPU of Postgres", fmt.Sprintf("%.2f cores", s.Expense.PostgresCPU/s.Seconds)},
 		{"CPU time of Postgres and relays", fmt.Sprintf("%.1f s", s.Expense.PostgresCPU+s.Expense.RelayCPU)},
@@ -83,9 +83,9 @@ func (s *Soak) unit() string {
 func (m *Memory) Rows() [][]string {
 	return [][]string{
 		{"memory of the relay", "", fmt.Sprintf("%d items waiting, provider down", m.Items)},
-		{"before the first", Mebibytes(m.Empty)},
-		{"at most, seeing them come", Mebibytes(m.Live)},
-		{"at most, started on them", Mebibytes(m.Restarted), GoalWords("≤", float64(m.Goal>>20), m.Met) + " (MiB)"},
+		{"before the first item", Mebibytes(m.Empty)},
+		{"peak while items arrive", Mebibytes(m.Live)},
+		{"peak after a restart", Mebibytes(m.Restarted), GoalWords("≤", float64(m.Goal>>20), m.Met) + " (MiB)"},
 	}
 }
 

@@ -66,7 +66,7 @@ var allTimers = []timers{
 // MeasureYears compares the pages that an idle relay reads with one year of history and with ten.
 func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 	if o.URL != "" {
-		return nil, errors.New("years fills two databases, so it needs private clusters: leave out the database")
+		return nil, errors.New("weir bench years fills two databases of its own: leave out --database-url")
 	}
 	if o.Items < 1000 {
 		return nil, fmt.Errorf("a year of %d items is too little: take 1,000 or more", o.Items)

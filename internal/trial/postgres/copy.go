@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -161,7 +162,7 @@ func (c *Cluster) recovered(ctx context.Context) error {
 		return done, err
 	})
 	if ctx.Err() != nil {
-		return fmt.Errorf("the recovery has not ended after %v; the log ends:\n%s", readyTimeout, c.LogTail())
+		return fmt.Errorf("the recovery has not ended after %s; the log ends:\n%s", units.Duration(readyTimeout), c.LogTail())
 	}
 	return err
 }

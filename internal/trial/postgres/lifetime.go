@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/weir-relay/weir/internal/base/units"
 	"github.com/weir-relay/weir/internal/base/wait"
 )
 
@@ -116,7 +117,8 @@ func (c *Cluster) end(signals ...os.Signal) error {
 		case <-patience.C:
 		}
 	}
-	return fmt.Errorf("postmaster %d is still there %v after %v", c.server.cmd.Process.Pid, shutdownPatience, signals[len(signals)-1])
+	return fmt.Errorf("postmaster %d is still there %s after %v",
+		c.server.cmd.Process.Pid, units.Duration(shutdownPatience), signals[len(signals)-1])
 }
 
 func (c *Cluster) signal(sig os.Signal) error {
@@ -136,7 +138,7 @@ func waitGone(pids []int) error {
 			select {
 			case <-tick.C:
 			case <-deadline.C:
-				return fmt.Errorf("process %d is still there %v after SIGKILL", pid, shutdownPatience)
+				return fmt.Errorf("process %d is still there %s after SIGKILL", pid, units.Duration(shutdownPatience))
 			}
 		}
 	}
@@ -152,7 +154,8 @@ const (
 // waitReady waits until the server responds to a query. It returns an error with the end of the server's log if the
 // server has ended, or if the deadline has passed.
 func (c *Cluster) waitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("server accepts no connection after %v", readyTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout,
+		fmt.Errorf("server accepts no connection after %s", units.Duration(readyTimeout)))
 	defer cancel()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()

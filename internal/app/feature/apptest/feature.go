@@ -22,18 +22,20 @@ func Feature() kit.Feature {
 
 const onlyTests = `
 
-The command takes production's weir.yaml with --database-url, and needs no key file. It refuses
-to run with a live key, or where any meter, item or relay is live.`
+You can use production's weir.yaml, and name the test database with --database-url. The API key's file
+needn't exist. The command refuses to run with a live key, or on a database in which any meter, item
+or relay is in live mode.`
 
 func resetCommand() *kit.Command {
 	return &kit.Command{
 		Use:   "reset",
 		Short: "Migrate a test database, and empty weir's tables",
 		Long: `Migrate a test database, and delete all usage, items, customers and limits from weir's tables.
-Run it as the schema's owner. It also makes a copy usable that your test framework has made.
+Run it as the schema's owner. If your test framework has copied the database, this command also
+makes the copy usable.
 
-It applies usage.tables, also after your framework has reloaded its schema. The present rows of
-your tables don't count, so empty them before this command, and load fixtures after it.` + onlyTests,
+It applies usage.tables, also after your framework has reloaded its schema. Rows that are already in
+your tables aren't billed, so empty the tables before this command, and load fixtures after it.` + onlyTests,
 		Run: func(ctx context.Context, a *kit.App) error {
 			if err := rehearsal.Reset(ctx, a.DB); err != nil {
 				return err
@@ -72,8 +74,8 @@ func billedCommand() *kit.Command {
 		Short: "Count all usage now, and print what customers would be billed",
 		Long: `Count and enqueue all usage of a test database now, and print each customer's quantities, over all
 billing periods and by dimension. Then list the messages for the other lanes. It needs no relay
-or sandbox, and sends nothing. So it takes every customer for subscribed. The exit code is 3 if
-anything would never be sent or billed, such as a message for a misspelt lane.` + onlyTests,
+or sandbox, and sends nothing. It assumes that every customer has a subscription. The exit code is 3
+if anything would never be sent or billed, such as a message for a misspelt lane.` + onlyTests,
 		Run: func(ctx context.Context, a *kit.App) error {
 			bill, err := rehearsal.Billed(ctx, a.DB)
 			if err != nil {

@@ -32,10 +32,10 @@ invoices.
 Each assumption holds, differs, or is not checked, as when the key lacks a permission. Stripe's
 replies are saved without secrets, for a bug report.
 
-The exit code is 3 if an assumption differs that weir relies on with the lane's settings: some
-only matter with stream: true. Otherwise it is 1 if the test ended early, saw no usage in Stripe's
-sums, or couldn't clean up. It is also 1 if a check that protects a bill couldn't be made, unless
-only a permission was missing.`,
+The exit code is 3 if Stripe differs from an assumption that weir relies on with the lane's settings.
+Some assumptions only matter with stream: true. Otherwise the exit code is 1 if the test ended early,
+saw no usage in Stripe's sums, or couldn't clean up. It is also 1 if a check that protects a bill
+couldn't be made, unless the key only lacked a permission.`,
 		Example: `  WEIR_STRIPE_KEY=sk_test_… weir test stripe`,
 		On:      kit.SettingsOnly,
 		Run:     o.run,
@@ -94,11 +94,12 @@ func (o *stripeOptions) run(ctx context.Context, a *kit.App) error {
 	case ended != nil:
 		return ended
 	case !report.SawUsage():
-		return errors.New("no usage was seen in Stripe's sums, so the test says nothing about a bill")
+		return errors.New("no usage was seen in Stripe's sums, so the test can't tell whether bills would be right")
 	case report.Unfinished():
-		return errors.New("the time ran out before Stripe had added up and reported: run the test again with a longer --wait")
+		return errors.New("the time ran out before Stripe's sums and error reports were complete: " +
+			"run the test again with a longer --wait")
 	case len(report.Unproven()) > 0:
-		return fmt.Errorf("these checks protect a bill, and couldn't be made: %s. Each one's line says why. "+
+		return fmt.Errorf("these checks protect a bill, and couldn't be made: %s. Their lines above say why. "+
 			"If the cause has passed, run the test again", strings.Join(report.Unproven(), ", "))
 	case len(report.Leftovers) > 0:
 		return errors.New("the test couldn't clean up")
@@ -152,6 +153,6 @@ func printResults(w kit.Text, report *experiments.Report) {
 	w.Say("Assumptions that hold: %d, differ: %d, not checked: %d.",
 		report.Count(experiments.Holds), report.Count(experiments.Differs), report.Count(experiments.NotChecked))
 	if report.Count(experiments.Differs) > 0 && report.Broken() == 0 {
-		w.Say("With this lane's settings, weir relies on none of those that differ.")
+		w.Say("With this lane's settings, weir relies on none of the assumptions that differ.")
 	}
 }

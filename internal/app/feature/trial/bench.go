@@ -39,12 +39,14 @@ func benchYears(o *measure.Options) *kit.Command {
 years. Count the pages that a relay reads in each while it counts usage, reconciles and
 compares invoices, and nothing new arrives.
 
-Nobody waits for an hour. The relay is started several times, each time with other timers due,
-and their pages count as often as they fire in an hour. With the default size, use --dir.`,
+The result is for one hour, but the command doesn't wait that long. It starts the relay several
+times, each time with different background jobs due, and multiplies each job's pages by how often the
+job runs in an hour. The default size is large, so use --dir to put the databases on a disk.`,
 	})
 	c.IntVar(&y.Items, "items", 1_000_000, "number of `items` in a year, and of windows")
-	c.BoolVar(&y.Unconfirmed, "unconfirmed", false, "leave most items accepted: a broker's, and Stripe's that are older than 61 days")
-	c.BoolVar(&y.Quick, "quick", false, "leave out the timers that take a minute to measure")
+	c.BoolVar(&y.Unconfirmed, "unconfirmed", false, "leave most items accepted instead of confirmed: all of a broker's, "+
+		"and those sent to Stripe over 61 days ago")
+	c.BoolVar(&y.Quick, "quick", false, "leave out the background jobs that take a minute to measure")
 	return c
 }
 
@@ -71,31 +73,33 @@ database size and memory. --way chooses what is sent:
   messages  from weir.outbox to a webhook that answers at once
   table     from a plain outbox table to that webhook
 
-A lane to a provider has a live key and default settings, and Stripe's sandbox has Stripe's limits.
-Each customer's sum there must be exact. For items, the report also has the refusals, the share of
-the meter event stream, and how many items are behind at the load's end.
+The relay sends to the sandbox in live mode, with default settings, and Stripe's sandbox enforces
+Stripe's rate limits. Each customer's sum in the sandbox must be exact. With --way items, the report
+also shows the refused requests, the share of items that took Stripe's meter event stream, and how
+many items were still waiting when the load ended.
 
 --production adds what a real server has: a disk (--dir, or else /var/tmp), Postgres's usual
 checkpoints, a second relay, reconciling, the removal of messages after ten minutes, and an old
 snapshot during the middle third of the run.
 
-Raw usage is timed until the provider has it. Only this way takes --provider, --every, --followed,
---kill and --outage.`,
+Raw usage is timed until the provider has it. --provider, --every, --followed, --kill and --outage
+work only with --way usage.`,
 	})
 	c.Float64Var(&s.Rate, "rate", 1000, "number of items a `second`")
 	c.DurationVar(&s.Duration, "duration", time.Minute, "how long to keep up the load")
 	c.DurationVar(&s.Latency, "latency", 200*time.Millisecond, "how long the sandbox takes to respond")
-	c.DurationVar(&s.Distance, "distance", 0, "how much longer a round trip between the relays and Postgres takes, as to another host")
+	c.DurationVar(&s.Distance, "distance", 0, "delay to add to each round trip between the relays and Postgres, "+
+		"as if it ran on another host")
 	c.BoolVar(&s.Stream, "stream", false, "set stream: true, so that every item takes Stripe's meter event stream")
 	c.IntVar(&s.Relays, "relays", 0, "`number` of relays (default: 1, or 2 with --production)")
 	c.IntVar(&s.Batch, "batch", 1, "number of items that the producer commits in one transaction")
 	c.StringVar(&s.Way, "way", "items", "`kind` of the events: items, usage, messages or table")
 	c.StringVar(&s.Order, "order", "per_key", "`order` of the lane to the webhook")
-	c.PositiveVar(&s.Keys, "keys", 20, "`number` of keys among the messages to the webhook")
+	c.PositiveVar(&s.Keys, "keys", 20, "`number` of ordering keys among the messages to the webhook")
 	c.BoolVar(&s.Production, "production", false, "run on a disk, with two relays, background work and an old snapshot")
 	c.DurationVar(&s.Interval, "interval", time.Minute, "duration of each line in the report over time")
 	c.StringVar(&s.Provider, "provider", "stripe", "`name` of the sandbox that gets raw usage: stripe or metronome")
-	c.DurationVar(&s.Every, "every", time.Second, "the meter's setting every, from 1s to 5m")
+	c.DurationVar(&s.Every, "every", time.Second, "how often raw usage is sent (the meter's setting every), from 1s to 5m")
 	c.PositiveVar(&s.Customers, "customers", 1000, "`number` of customers who share the items or the raw usage")
 	c.BoolVar(&s.Unequal, "unequal", false, "let the nth customer make 1/n of the first one's items")
 	c.BoolVar(&s.Followed, "followed", false, "insert the raw usage into a table that weir follows, instead of weir.usage")

@@ -23,18 +23,23 @@ func demoCommand() *kit.Command {
 	c := &kit.Command{
 		Use:   "demo",
 		Short: "See weir work: a private Postgres, a Stripe sandbox, and a relay that is killed",
-		Long: `Add up raw usage, and then relay a few thousand records of made-up usage. The demo touches
-nothing of yours: it starts a private Postgres and a Stripe sandbox. The sandbox loses 1 % of its
-responses and fails 1 % of the requests. The demo kills the relay with SIGKILL while it counts,
-and again when half of the records are billed.
+		Long: `Bill made-up usage while things go wrong, and check the result. The demo touches nothing of yours:
+it starts a private Postgres, and a sandbox that imitates Stripe. The sandbox loses 1 % of its
+responses and fails 1 % of the requests.
 
-The first table at the end follows the raw usage from its rows to the bill. Below it is the time
-that single events took to reach Stripe, for a meter with every: 1s. The second table comes from
-the sandbox's ledger, not from weir's own tables. The third shows what weir then finds in Stripe's
-records: items that Stripe's sums confirm, usage that somebody else reported, a late refusal, a
-correction, and an uncertain item. Then come the finalized invoices for the raw usage, the
-explanation of one, and a threshold's message. The exit code is 0 only if every eligible record was
-billed once, each invoice equals its rows, and the threshold has fired once.`,
+A relay (weir's sending process) first adds up raw usage events, and then sends a few thousand
+records from the outbox one by one. The demo kills the relay with SIGKILL once in each phase.
+
+The report at the end shows:
+  - the total of the raw usage at each step, from your rows to Stripe
+  - how long single events took to reach Stripe
+  - how many records were billed once, twice or never, according to the sandbox's own ledger
+  - what weir finds when it compares its records with Stripe's, after some deliberate mistakes
+  - the finalized invoices for the raw usage, and weir's explanation of one of them
+  - the webhook message that a customer has reached a usage threshold
+
+The exit code is 0 only if every billable record was billed once, each invoice equals the usage
+that was recorded, and the threshold's message was sent once.`,
 		On:  kit.NoDatabase,
 		Run: func(ctx context.Context, a *kit.App) error { return runDemo(ctx, a, keep, rate) },
 	}
@@ -75,17 +80,18 @@ func runDemo(ctx context.Context, a *kit.App, keep bool, rate int) error {
 // printReport prints the tables at the end.
 func printReport(w kit.Text, r *demo.Report) {
 	printUsage(w, r.Usage)
-	w.Say("\nWith every: 1s, Stripe had each of %d single events within %.0f ms of its commit (p50: %.0f ms).",
+	w.Say("\nFor a meter with the setting every: 1s, Stripe had each of %d single events within %.0f ms of its commit "+
+		"(p50: %.0f ms).",
 		r.UsageToSend.Items, math.Ceil(r.UsageToSend.Max), r.UsageToSend.P50)
-	w.Say("The WAL wakes the relay for usage, so it doesn't wait for the default usage.interval of a second.")
+	w.Say("Postgres's write-ahead log (WAL) wakes the relay at each commit, so these events didn't wait for a timer.")
 	ms := func(v float64) string { return fmt.Sprintf("%.2f ms", v) }
 	w.Say("\nA few thousand records, with a relay that was killed halfway:")
 	t := w.Table()
 	t.Row("enqueued", r.Enqueued, "committed by the producer")
-	t.Row("billed once", r.BilledOnce, fmt.Sprintf("of %d eligible records, according to the sandbox's ledger", r.Eligible))
+	t.Row("billed once", r.BilledOnce, fmt.Sprintf("of %d billable records, according to the sandbox's ledger", r.Eligible))
 	t.Row("billed twice", r.BilledTwice, "must be 0")
 	t.Row("lost", r.Lost, "must be 0")
-	t.Row("quarantined", r.Quarantined, "waiting for a person: an ineligible record, an unknown meter")
+	t.Row("quarantined", r.Quarantined, "not sent: the demo includes an ineligible record and an unknown meter on purpose")
 	t.Row("other states", r.Rejected+r.Uncertain, "rejected or uncertain")
 	t.Row("commit → Stripe p50", ms(r.CommitToSend.P50), fmt.Sprintf("%d records, while the relay ran", r.CommitToSend.Items))
 	t.Row("commit → Stripe p99", ms(r.CommitToSend.P99), "")
@@ -97,14 +103,14 @@ func printReport(w kit.Text, r *demo.Report) {
 	t.Row("requests", r.Requests, fmt.Sprintf("to the sandbox, in %.1f s", r.Seconds))
 	t.Print()
 	printEvidence(w, r.Evidence)
-	w.Say("\nThe finalized invoices for the raw usage. Each line must equal the customer's rows:")
+	w.Say("\nThe finalized invoices for the raw usage. INVOICED must equal ROWS, the usage that was recorded:")
 	t = w.Table("INVOICE", "CUSTOMER", "METER", "ROWS", "INVOICED", "WEIR INVOICES")
 	for _, l := range r.Invoices {
 		t.Row(l.Invoice, l.Customer, l.Meter, l.Rows, l.Invoiced, l.Status)
 	}
 	t.Print()
 	fmt.Fprintf(w, "\nWhat weir explain tells the customer's support agent:\n%s", r.Explained)
-	w.Say("\nWhat the application's webhook has heard from a threshold. It must be one message:")
+	w.Say("\nWhat the application's webhook received when a customer reached a usage threshold. It must be one message:")
 	for _, c := range r.Crossings {
 		w.Say("%s has used %s %% of its limit of %s %s.", c.Tenant, c.Step, c.Limit, c.Meter)
 	}
@@ -112,21 +118,21 @@ func printReport(w kit.Text, r *demo.Report) {
 
 // printUsage prints what became of the raw usage.
 func printUsage(w kit.Text, u *demo.Usage) {
-	w.Say("Raw usage, with a relay that was killed while it counted. The values must be equal:")
+	w.Say("Raw usage, with a relay that was killed while it counted. The total must be the same at each step:")
 	t := w.Table()
 	t.Row("rows", u.Committed, fmt.Sprintf("committed in %d rows; %d others were rolled back", u.Rows, u.Undone))
-	t.Row("windows", u.Counted, "counted by weir")
-	t.Row("items", u.Emitted, fmt.Sprintf("in %d items, with late usage and a correction", u.Items))
+	t.Row("windows", u.Counted, "added up by weir, by customer and hour")
+	t.Row("items", u.Emitted, fmt.Sprintf("sent as %d events, including late usage and a correction", u.Items))
 	t.Row("billed", u.Billed, "according to the sandbox's ledger")
 	t.Print()
 }
 
 // printEvidence prints what happened to items after Stripe had accepted them.
 func printEvidence(w kit.Text, e *demo.Evidence) {
-	w.Say("\nAfter reconciling, with a few more items that go wrong on purpose:")
+	w.Say("\nAfter weir has compared its records with Stripe's. A few more items (events) went wrong on purpose:")
 	t := w.Table()
-	t.Row("confirmed", e.Confirmed, "by Stripe's own sums of past hours")
-	t.Row("drift", len(e.Drifts), "one is intended: somebody else reported usage")
+	t.Row("confirmed", e.Confirmed, "items that Stripe's own hourly sums confirm")
+	t.Row("drift", len(e.Drifts), "hours whose sums differ; one is intended, since another program also reported usage")
 	for _, d := range e.Drifts {
 		t.Row("", "", fmt.Sprintf("%s on %s: weir has %s, Stripe %s", d.Customer, d.Meter, d.Weir, d.Stripe))
 	}

@@ -33,16 +33,19 @@ func sandboxCommand() *kit.Command {
 		Long: `Run a sandbox for Stripe's meters on this machine. It recognises repeated events, keeps a ledger
 of what was billed, and fails on demand. Set WEIR_STRIPE_URL to make a lane use it.
 
-GET /_sandbox/summary and /_sandbox/ledger show what it has received, and the ledger by which route:
-as a single call, or on the meter event stream. When it stops, it prints totals. To inject a fault,
-POST the JSON of --fault to /_sandbox/faults. For an outage, POST {"down": true} to /_sandbox/down.
-To move its clock, POST {"advance": "1h"} to /_sandbox/clock.
+GET /_sandbox/summary and /_sandbox/ledger show what it has received. The ledger also says whether
+an event came as a single call, or on Stripe's meter event stream. When the sandbox stops, it prints
+totals.
 
-With --subscribe, a customer has had a monthly price for every meter since yesterday. Create
-others with a Stripe SDK. POST /_sandbox/close ends the period and finalizes its invoices.
+To inject a fault, POST the JSON of --fault to /_sandbox/faults. For an outage, POST {"down": true}
+to /_sandbox/down. To move the sandbox's clock, POST {"advance": "1h"} to /_sandbox/clock.
+
+--subscribe gives a customer a monthly subscription that began yesterday, with a price for every
+meter. Create other subscriptions with a Stripe SDK. POST /_sandbox/close ends the billing period
+and finalizes its invoices.
 docs/destinations/stripe.md says what the sandbox imitates, and what it refuses.
 
-The same address plays Metronome for the token ` + metronome.Token + `, with the same clock, but
+The same address imitates Metronome for the token ` + metronome.Token + `, with the same clock, but
 without faults. Each --meter is a billable metric there. GET /_sandbox/metronome lists its events.`,
 		Example: `  weir sandbox --meter api_calls --meter tokens:last --subscribe cus_1
   weir sandbox --meter tokens --limits --response-time 200ms
@@ -55,10 +58,11 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.StringArrayVar(&o.meters, "meter", nil, "meter to create, as `event_name` or event_name:formula; repeatable")
 	c.StringArrayVar(&o.aliases, "customer", nil, "customer to create in Metronome, by its ingest `alias`; repeatable")
 	c.StringSliceVar(&o.Subscribed, "subscribe", nil,
-		"`customers` to subscribe to each --meter, or else to usage.meters")
+		"`customers` to subscribe to each --meter, or without that flag to each meter in usage.meters")
 	c.StringArrayVar(&o.faults, "fault", nil, "fault to inject, as `JSON`; repeatable")
 	c.StringVar(&o.faultFile, "faults", "", "`file` with a JSON list of faults to inject")
-	c.BoolVar(&o.limits, "limits", false, "have Stripe's limits: on the rate, and one call at a time for a customer and meter")
+	c.BoolVar(&o.limits, "limits", false, "enforce Stripe's rate limits, and allow only one call at a time for each "+
+		"customer and meter")
 	c.DurationVar(&o.ResponseTime, "response-time", 0, "how long Stripe takes to respond; the call counts as in flight meanwhile")
 	c.StringVar((*string)(&o.Concurrency), "concurrency", "", "`response` to concurrent requests for one customer and meter: 429, 409 or lock_timeout (default: 429 with --limits, or else accept them)")
 	c.BoolVar(&o.Behaviour.SeparateRoutes, "separate-routes", false, "let single calls and the stream each recognise only their own repeated identifiers")
@@ -67,7 +71,8 @@ without faults. Each --meter is a billable metric there. GET /_sandbox/metronome
 	c.DurationVar(&o.Invoicing.DraftDelay, "draft-delay", 0, "how long after a period its invoice is created")
 	c.DurationVar(&o.Invoicing.Grace, "invoice-grace", time.Hour, "how long an invoice stays a draft; negative: until a request finalizes it")
 	c.DurationVar(&o.Invoicing.EventDelay, "event-delay", 0, "longest time until /v1/events lists an event")
-	c.StringVar(&o.readings, "invoice-readings", "", "switches for what Stripe doesn't document about invoices, as `JSON`")
+	c.StringVar(&o.readings, "invoice-readings", "", "switches that choose how invoices behave where Stripe's "+
+		"documentation doesn't say, as `JSON`")
 	c.Uint64Var(&o.Seed, "seed", 1, "seed for random faults")
 	return c
 }
@@ -188,7 +193,7 @@ For a Metronome lane, use the same url and the token %[3]s.
 	}
 	totals := s.Totals()
 	w := a.Result(totals)
-	w.Say("%d events billed, %d of them twice; %d refused late; %d identifiers in %d requests",
+	w.Say("%d events billed, %d of them twice; %d accepted but refused later; %d identifiers in %d requests",
 		totals.Billed, totals.BilledAgain, totals.Rejected, totals.Identifiers, totals.Received)
 	return nil
 }
