@@ -186,9 +186,9 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir needs you now for {{ $labels.code }}{{ with $labels.exporter }} in the lane {{ . }}{{ end }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir reports an urgent problem, with the code {{ $labels.code }}{{ with $labels.exporter }}, in the lane {{ . }}{{ end }}'
           runbook_url: 'https://github.com/weir-relay/weir/blob/main/docs/reference/problems.md#{{ $labels.code }}'
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says whom it concerns, and what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` describes the problem, names the customers that it affects, and says what to do.'
 
       - alert: WeirTicket
         # No new ticket begins while its database or its lane stands still, except for the slot.
@@ -206,6 +206,6 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir has found {{ $labels.code }}{{ with $labels.exporter }} in the lane {{ . }}{{ end }}'
+          summary: '{{ with $labels.database }}{{ . }}: {{ end }}weir reports a problem to fix in working hours, with the code {{ $labels.code }}{{ with $labels.exporter }}, in the lane {{ . }}{{ end }}'
           runbook_url: 'https://github.com/weir-relay/weir/blob/main/docs/reference/problems.md#{{ $labels.code }}'
-          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` says whom it concerns, and what to do.'
+          description: '`weir {{ with $labels.database }}--database {{ . }} {{ end }}status` describes the problem, names the customers that it affects, and says what to do.'

@@ -20,9 +20,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, database: eu, exporter: orders, code: halted.lane}
             exp_annotations:
-              summary: 'eu: weir needs you now for halted.lane in the lane orders'
+              summary: 'eu: weir reports an urgent problem, with the code halted.lane, in the lane orders'
               runbook_url: https://github.com/weir-relay/weir/blob/main/docs/reference/problems.md#halted.lane
-              description: '`weir --database eu status` says whom it concerns, and what to do.'
+              description: '`weir --database eu status` describes the problem, names the customers that it affects, and says what to do.'
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirPage",alertstate="firing"})', eval_time: 7m, exp_samples: [{value: 1}]}
 
@@ -41,9 +41,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, code: held.no_customer}
             exp_annotations:
-              summary: 'weir has found held.no_customer'
+              summary: 'weir reports a problem to fix in working hours, with the code held.no_customer'
               runbook_url: https://github.com/weir-relay/weir/blob/main/docs/reference/problems.md#held.no_customer
-              description: '`weir status` says whom it concerns, and what to do.'
+              description: '`weir status` describes the problem, names the customers that it affects, and says what to do.'
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname="WeirTicket",alertstate="firing"})', eval_time: 20m, exp_samples: [{value: 1}]}
 

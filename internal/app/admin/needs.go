@@ -190,6 +190,9 @@ func standstills(f *Flow) (all []problem.Case) {
 	return all
 }
 
+// HarmlessPause begins the text of a pause that needs nobody. weir doctor leaves it out if it knows better.
+const HarmlessPause = "No action needed: lane "
+
 // pausedLane returns the problem of a lane whose breaker is open. A short outage needs nobody, and one that may soon
 // page does.
 func pausedLane(f *Flow, l *Lane) problem.Case {
@@ -218,7 +221,7 @@ func pausedLane(f *Flow, l *Lane) problem.Case {
 		p.Fix = l.WhereToLook() + " " + p.Fix
 	default:
 		p = p.As(problem.Note)
-		p.Text = "No action needed: lane " + text
+		p.Text = HarmlessPause + text
 	}
 	if last := l.lastCall(); last.Cause != "" && p.Needy() {
 		p.Cause = fmt.Sprintf("Item %d failed with %s", last.Item, last.Cause)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
@@ -66,7 +67,7 @@ func (d *Doctor) joinPause(ctx context.Context, l provider) bool {
 	own := l.findings[0]
 	pause.Cause = "This check found: " + own.What
 	if pause.Fails() || !worked {
-		pause.Text = strings.Replace(pause.Text, "No action needed: lane", "Lane", 1)
+		pause.Text = strings.Replace(pause.Text, admin.HarmlessPause, "Lane ", 1)
 		pause.Fix = own.Fix
 	}
 	if !worked && !pause.Fails() {

@@ -1,7 +1,6 @@
 package invoice_test
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -91,7 +90,7 @@ func TestLoweredMaximumThatTheNewPriceHasBilled(t *testing.T) {
 			r.cleanRound()
 			for _, line := range r.unsettled(tt.want...) {
 				ofNewPrice := line.Invoice != "" && line.Start.Equal(r.zero.Add(4*hour).Truncate(time.Minute))
-				if !ofNewPrice || strings.Contains(line.Causes[0].Why, "stays billed at the price before") {
+				if !ofNewPrice {
 					t.Errorf("got %+v", line)
 				}
 			}

@@ -19,8 +19,10 @@ const root = "../../.."
 
 const introduction = `# Problems
 
-` + "`weir status`" + ` shows each open problem with its cause and its fix. A case may be more or less
-[severe](../guide/5-watching.md) than its code. "Money" means that usage stays unbilled until somebody acts.
+` + "`weir status`" + ` shows each open problem with its cause and its fix. This page lists the problems' codes under their usual
+[severity](../guide/5-watching.md): a *page* needs somebody now, a *ticket* needs somebody in working hours, and
+warnings and notes raise no alert. A particular problem may be more or less severe than is usual for its code. "Money"
+means that usage stays unbilled until somebody acts. Words in italics are the console's buttons for the problem.
 
 <!-- go generate ./internal/lab/runbook -->
 `
@@ -33,7 +35,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	}
 	want := introduction
 	for _, severity := range []problem.Severity{problem.Page, problem.Ticket, problem.Warning, problem.Note} {
-		want += fmt.Sprintf("\n## Usually a %s\n\n| code, linked to further steps | meaning, and *answers* |\n| --- | --- |\n", severity)
+		want += fmt.Sprintf("\n## Usually a %s\n\n| code, linked to further steps | meaning, and *buttons* |\n| --- | --- |\n", severity)
 		for _, k := range problem.Catalogue() {
 			if family, _, _ := strings.Cut(k.Code, "."); k.Severity == severity {
 				want += row(k, sections[family].Anchor)

@@ -121,7 +121,7 @@ func latencyCell(ms *float64) string {
 	if ms == nil {
 		return "–"
 	}
-	return cmp.Or(charts.LatencyRange(time.Duration(*ms*float64(time.Millisecond))), fmt.Sprintf("%.1f ms", *ms))
+	return cmp.Or(charts.LatencyRange(time.Duration(*ms*float64(time.Millisecond))), fmt.Sprintf("%.1fms", *ms))
 }
 
 func printTop(w kit.Text, t *admin.Top) {
