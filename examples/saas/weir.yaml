@@ -1,14 +1,14 @@
 usage:
-  # Who pays. A tenant without a customer is free.
+  # Which customer pays for each tenant (account). A tenant without a customer is free.
   customers_query: |
     SELECT t.id AS tenant_key,
            nullif(t.stripe_customer_id, '') AS customer
       FROM public.accounts t
-  keep_windows: 400d # how long weir can explain a bill; it never deletes rows of your tables
-  # What becomes of usage that no invoice can take: waive, carry or ask. Amounts are cents.
+  keep_windows: 400d # how long weir keeps its hourly sums, to explain a bill; it never deletes your rows
+  # Usage that no invoice can bill: waive it, carry it to the next invoice, or ask you. Amounts are cents.
   unbilled:
     default: waive up to 500
-  # After a change, weir migrate up makes a database agree.
+  # Your tables whose rows weir bills. After you change this section, run weir migrate up.
   tables:
     requests:
       table: public.requests
@@ -21,9 +21,9 @@ usage:
           value: output_tokens
   meters:
     input_tokens:
-      every: 5m # send this often, so that a cancellation misses little
-      carry_forward: true # bill usage that missed its invoice on the next one, at no higher cost
-      write_off_up_to: 100 # otherwise write off a late remainder up to this quantity; more needs you
+      every: 5m # send usage this often, so that little is unsent when a customer cancels
+      carry_forward: true # bill usage that missed its invoice on the next one, if it costs no more there
+      write_off_up_to: 100 # otherwise write off at most this quantity; weir asks you about larger ones
     output_tokens:
       every: 5m
       carry_forward: true
