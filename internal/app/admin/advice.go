@@ -88,7 +88,7 @@ func Advice(r *machine.Record, fate Fate) []string {
 		if r.Code() == reconcile.UnknownCustomer {
 			all := Misaddressed{inspect.Misaddressed{Lane: r.Exporter, Customer: UsageOf(r).Customer, Tenants: []string{r.TenantKey}, Partial: true}}
 			return warned(r, fate, explain(r), all.Command()+
-				"   # for all of the tenant's items with this error; replace … with the right id",
+				"   # changes only the customer, in all of the tenant's rejected items with the old id; replace … with the right id",
 				command("or never send it", "abandon %d", r.ID))
 		}
 		return warned(r, fate, fitWords(explain(r), fate), command("", "replace %d", r.ID), command("or never send it", "abandon %d", r.ID))

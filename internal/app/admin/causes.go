@@ -130,7 +130,7 @@ func (c *causes) try(ctx context.Context, r *machine.Record) (p *payload.Problem
 	routed, isRouted := settings.Settings.(interface{ Allows(kind string) bool })
 	switch {
 	case c.db.Settings.Promises(r.Exporter).Lookups:
-		return flaw(r), "these settings have no " + c.db.Settings.Provider(r.Exporter) + " key for lane " + r.Exporter
+		return flaw(r), "these settings have no " + c.db.Settings.Provider(r.Exporter) + " API key for lane " + r.Exporter
 	case c.db.Settings.Bills(r.Exporter):
 		return flaw(r), blind
 	case isRouted && !routed.Allows(r.SubjectKind):

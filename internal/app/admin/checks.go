@@ -120,7 +120,7 @@ func (d *draft) howLong(ctx context.Context) error {
 		} else if l := d.causes.lane(name); l != nil && l.Limits().Rate > 0 {
 			limits := l.Limits()
 			seconds := math.Ceil(float64(d.sends.lanes[name]) / (limits.Rate * float64(limits.Batch)))
-			says = "about " + units.Age(time.Duration(seconds)*time.Second) + " at its full rate"
+			says = "about " + units.Age(time.Duration(seconds)*time.Second) + " at the lane's top speed"
 		}
 		parts = append(parts, "Lane "+name+": "+says+".")
 	}

@@ -140,7 +140,7 @@ func TestPreviewSaysWhatWouldHappen(t *testing.T) {
 	d.must(d.stripe.Seed(sandbox.Seed{Meters: []sandbox.Meter{{EventName: "seats"}}}))
 	d.pg.Exec(t, `INSERT INTO weir.edges VALUES ('t', date_trunc('second', now()) - interval '2 hours')`)
 	d.pg.Exec(t, `INSERT INTO weir.relays (owner, version, started_at, seen_at, lanes) VALUES ('r', '1', now(), now() + interval '1 day', '{"stripe": {}}')`)
-	d.answers(d.look(Requeue), "gone? Yes", "billed? Maybe not.", "at its full rate")
+	d.answers(d.look(Requeue), "gone? Yes", "billed? Maybe not.", "at the lane's top speed")
 	d.stripe.Down(true)
 	d.answers(d.look(Requeue), "gone? Unknown for 4 items")
 	d.has(`SELECT state, count(*) FROM weir.deliveries GROUP BY 1`, "(quarantined,5)")

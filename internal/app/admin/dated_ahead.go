@@ -17,6 +17,7 @@ const timeRefused = "timestamp_window"
 type datedAhead struct {
 	due    bool      // the time of an item has come
 	next   time.Time // the earliest time that is still to come, or zero
+	ahead  int       // how many items have a time that is still to come
 	tooOld bool      // requeueing doesn't help one of the items
 }
 
@@ -31,6 +32,7 @@ func (d *datedAhead) add(r *machine.Record) {
 		d.tooOld = true
 	case usage.At.After(r.Now):
 		d.next = earlier(d.next, usage.At)
+		d.ahead++
 	default:
 		d.due = true
 	}
@@ -39,6 +41,7 @@ func (d *datedAhead) add(r *machine.Record) {
 // refine returns the reason with the advice to requeue, if that helps any of the items.
 func (d *datedAhead) refine(r Reason) Reason {
 	const unless = "unless it was billed in another way"
+	const repeat = "and then run weir queue to see whether items with later dates remain"
 	next := units.Time(d.next)
 	switch {
 	case d.due && d.next.IsZero():
@@ -47,8 +50,13 @@ func (d *datedAhead) refine(r Reason) Reason {
 	case d.due:
 		r.Words = "The usage was dated too far ahead for the provider"
 		r.Mend = "Send the usage whose date has passed with weir requeue, " + unless +
-			". Usage that is still dated in the future is quarantined again, so repeat the command after " + next
-	case !d.next.IsZero():
+			". Usage that is still too far ahead is quarantined again. The earliest date still to come is " + next +
+			": repeat the command after that, " + repeat
+	case d.ahead > 1:
+		r.Words = "The usage is dated too far ahead for the provider"
+		r.Mend = "If the dates are right, send the usage with weir requeue once they have passed, " + unless +
+			". The earliest date is " + next + ": run the command after that, " + repeat
+	case d.ahead == 1:
 		r.Words = "The usage is dated too far ahead for the provider"
 		r.Mend = "If the date is right, wait until " + next + ". Then send the usage with weir requeue, " + unless
 	default:
@@ -58,7 +66,8 @@ func (d *datedAhead) refine(r Reason) Reason {
 		r.Words += ". Some of the items are too old for the provider instead"
 		r.Mend += ". Items that are too old are quarantined again, and weir show says what to do about each"
 	}
-	r.advise(Requeue, r.Mend, answer{act: "requeue"}, answer{"replace", changeTime, "or correct its time"})
+	r.advise(Requeue, r.Mend, answer{act: "requeue"},
+		answer{"replace", changeTime, "or correct the time; every selected item gets the time that you write for …"})
 	return r
 }
 

@@ -48,7 +48,7 @@ func gapsOf(f *Flow, s *monitor.Safety, invoices invoice.Lanes, settings *config
 			Text: "In the last 26 hours, no relay has checked that the raw usage matches the sums (windows) made from it."})
 	}
 	if s.Audited == nil {
-		gaps = append(gaps, Gap{Link: Sent, Text: "No relay has audited the items in the last 26 hours."})
+		gaps = append(gaps, Gap{Link: Sent, Text: "In the last 26 hours, no relay has checked whether any item is lost."})
 	}
 	var counted, invoiced []Gap
 	for _, l := range f.Lanes {

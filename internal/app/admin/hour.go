@@ -31,14 +31,15 @@ func (d *draft) ofHour(ctx context.Context) error {
 				continue
 			}
 			if d.Hour != nil {
-				return action.Inputf("more than one hour differs: select one with --lane, --customer, --meter, --from and --to")
+				return action.Inputf("weir's and the provider's sums differ in more than one hour: select one with --lane, " +
+					"--customer, --meter, --from and --to")
 			}
 			d.Lane, d.Hour = l.Lane, &c
 		}
 	}
 	h := d.Hour
 	if h == nil {
-		return errors.New("no hour differs: there is nothing to acknowledge or reject")
+		return errors.New("no hour differs from the provider's sums: there is nothing to acknowledge or reject")
 	}
 	if d.request.Action == Missing {
 		err = d.ofMissing(ctx)
@@ -63,7 +64,7 @@ func (d *draft) ofMissing(ctx context.Context) error {
 		return err
 	}
 	if d.Dropped = f.IDs; d.Dropped == nil {
-		return action.Inputf("missing: name the items that %s lacks", d.provider().Name)
+		return action.Inputf("--missing: give the ids of the items that %s lacks", d.provider().Name)
 	}
 	reconciler, err := d.db.Reconciler(d.db.Pool, d.Lane)
 	if err != nil {

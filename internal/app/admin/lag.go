@@ -105,7 +105,8 @@ func (db *Database) TableNotes(ctx context.Context) []string {
 	for _, t := range tables {
 		waited := units.Age(time.Duration(t.Seconds * float64(time.Second)))
 		notes = append(notes, fmt.Sprintf(
-			"Rows of the outbox table `%s` aren't items yet, and have waited for up to %s. `weir subscriptions` says why.",
+			"Rows of the outbox table `%s` aren't queued for sending yet, and have waited for up to %s. "+
+				"`weir subscriptions` says why.",
 			t.Table, waited))
 	}
 	return notes

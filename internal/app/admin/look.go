@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/base/sanitize"
 	"github.com/weir-relay/weir/internal/billing/reconcile"
 	"github.com/weir-relay/weir/internal/delivery/action"
 	"github.com/weir-relay/weir/internal/delivery/control"
@@ -126,7 +127,8 @@ func (d *draft) ofItems(ctx context.Context) error {
 		case act == Recover:
 			result.follow(r, proven[r.ID])
 		case slices.ContainsFunc(standing, func(h control.TenantHold) bool { return h.Covers(r) }):
-			result.Problem = "its tenant is on hold: run weir release first"
+			result.Problem = "its tenant is on hold. First end the hold with weir release --tenant " +
+				sanitize.Argument(r.TenantKey) + ", which also sends the items that are quarantined as held"
 		case act == Requeue:
 			result.Problem = d.causes.check(ctx, r)
 		}

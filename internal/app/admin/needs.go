@@ -92,7 +92,7 @@ func losses(f *Flow, s *monitor.Safety) (all []problem.Case) {
 	located := slices.ContainsFunc(s.Problems, func(p problem.Case) bool { return p.Is(unbilled.Drift) })
 	if drifts := usageDrift(f) && !located; drifts || s.Unplaced != 0 {
 		p := delivery.Unplaced.New("Run `weir usage status` and `weir usage audit` to see where they differ.",
-			"The rows of raw usage differ from the sums (windows) that weir made from them, so a bill may be wrong.")
+			"The raw usage that weir has recorded differs from the sums that weir made from it, so a bill may be wrong.")
 		if !drifts && s.Unplaced < 0 { // no row is left without a window
 			p = p.As(problem.Warning)
 		}

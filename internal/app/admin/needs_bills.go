@@ -52,8 +52,8 @@ func decisions(f *Flow, s *monitor.Safety, queue *Waiting) (all []problem.Case) 
 		n = rest[max(0, slices.IndexFunc(rest, f.unbilled))].describe(n, rest...)
 	}
 	if uncertain > 0 {
-		n.Fix += " An uncertain item may have arrived, so resending it is safe only within the provider's " +
-			"deduplication window of 24 hours."
+		n.Fix += " An uncertain item may have arrived, so resending it is safe only while the provider ignores " +
+			"duplicates. Stripe does so for 24 hours after the first attempt."
 	}
 	add(n, rest...)
 	return all

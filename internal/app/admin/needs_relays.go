@@ -181,7 +181,7 @@ func slotAtRisk(f *Flow) []problem.Case {
 	n := delivery.SlotAtRisk.New("", "")
 	switch s := deref(f.Slot); {
 	case s.Lost:
-		n.Text = fmt.Sprintf("The server has invalidated slot `%s`. No item is lost.", s.Name)
+		n.Text = fmt.Sprintf("The server has invalidated replication slot `%s`. No item is lost.", s.Name)
 		n.Fix = "A running relay creates a new slot. "
 		switch s.Invalidation {
 		case "": // before Postgres 17

@@ -48,7 +48,7 @@ func (d *draft) inTime(ctx context.Context) error {
 	const question = "Will it be billed?"
 	all, err := d.db.prospects(ctx, d.provider(), d.sends.usage.Extremes()...)
 	if pgerr.Missing(err) {
-		d.warn(question, "Unknown: this database role may not read billing periods and invoice lines.")
+		d.warn(question, "Unknown: this database role isn't allowed to read billing periods and invoice lines.")
 		return nil
 	} else if err != nil {
 		return err

@@ -28,10 +28,11 @@ type answer struct{ act, flags, why string }
 
 // The answers that several reasons have.
 var (
-	sendAsItIs  = answer{"requeue", "", "only after you have fixed the cause"}
-	newPayload  = answer{"replace", "--payload '…'", "replace … with a JSON object of the keys to change"}
-	newTime     = answer{"replace", changeTime, "replace … with the right time"}
-	newHeaders  = answer{"replace", `--payload '{"weir_headers":{}}'`, "write all of the item's headers between the inner braces"}
+	sendAsItIs = answer{"requeue", "", "only after you have fixed the cause"}
+	newPayload = answer{"replace", "--payload '…'", "replace … with a JSON object of the keys to change; all selected items get it"}
+	newTime    = answer{"replace", changeTime, "replace … with the right time"}
+	newHeaders = answer{"replace", `--payload '{"weir_headers":{}}'`,
+		"write all of the item's headers between the inner braces; the rest of the payload stays"}
 	asIsOrFixed = []answer{sendAsItIs, newPayload}
 )
 
@@ -83,7 +84,7 @@ const (
 	mendOrderKey = "Abandon the item. Then enqueue it again with another order_key and a new subject_ref, unless somebody " +
 		"has done so"
 	mendDoubt = "First look for the item in the destination's records. If it is there, abandon the item, because sending " +
-		"it would make a duplicate"
+		"it would make a duplicate. Otherwise send it with weir requeue, unless it was written off"
 	mendPacked = "Abandon the new item. If your application only meant to repeat the event, make it send the event's " +
 		"original time in future. If the quantity has changed, enqueue the difference as a correction with a new " +
 		"subject_ref, unless somebody has done so"
@@ -168,8 +169,9 @@ var reasons = map[string]Reason{
 	"meter_keys": inMeter.has("The meter expects the customer or the value under other payload keys",
 		"Put the meter's payload keys into the lane's settings and restart the relay"),
 	"customer_not_found": inCustomer.has("Stripe has no such customer", "Check that the lane's API key is for the right "+
-		"Stripe account, or correct the customer with weir replace. If the customer was deleted, relays abandon the items "+
-		"by themselves", asIsOrFixed...),
+		"Stripe account, or correct the customer with weir replace (the payload key is customer), for one customer's "+
+		"items at a time. If the customer was deleted, relays abandon the items by themselves, and the usage is never billed",
+		asIsOrFixed...),
 	"original_not_found": elsewhere.has("Stripe doesn't have the event that is to be cancelled",
 		"Wait until Stripe has processed that event, and then run weir requeue"),
 
@@ -188,22 +190,22 @@ var reasons = map[string]Reason{
 		"Abandon the item, and have your application enqueue a new one once it knows the customer"),
 	"original_ineligible": inItem.has("The event that is being corrected wasn't billed", "Abandon the correction. "+
 		"If the original event gets billed later, have your application enqueue a new correction"),
-	"missing_at_provider": dropped.has("The provider accepted the usage, but then didn't count it",
-		"Send the usage again with weir replace, unless somebody has billed it in another way"),
+	"missing_at_provider": dropped.has("The provider accepted the usage, but then didn't count it, so it is now marked as rejected",
+		"Send the usage again as new items with weir replace, unless somebody has billed it in another way"),
 
 	"kind_not_listed": inSettings.has("The lane doesn't allow this subject_kind",
 		"Add the subject_kind to the lane's kinds and restart the relay"),
 	"order_key_too_long":         inItem.has("The order_key is too long for a routing key", mendOrderKey),
 	"order_key_reserved":         inItem.has("The order_key is a routing key that RabbitMQ reserves", mendOrderKey),
 	"unknown_topic_or_partition": inBroker.has("The Kafka topic doesn't exist", "Create the topic"),
-	"topic_authorization_failed": inBroker.has("weir may not write to the topic", mendAllow),
+	"topic_authorization_failed": inBroker.has("weir isn't allowed to write to the topic", mendAllow),
 	"no_subject":                 inBroker.has("The NATS stream doesn't include the subject", "Add the subject to the stream"),
-	"subject_forbidden":          inBroker.has("weir may not publish to the subject", mendAllow),
+	"subject_forbidden":          inBroker.has("weir isn't allowed to publish to the subject", mendAllow),
 	"no_exchange":                inBroker.has("RabbitMQ lacks the lane's exchange", "Declare the exchange"),
 	"no_route":                   inBroker.has("No queue is bound for the routing key", "Bind a queue for the routing key"),
-	"key_forbidden":              inBroker.has("weir may not publish with the routing key", mendAllow),
+	"key_forbidden":              inBroker.has("weir isn't allowed to publish with the routing key", mendAllow),
 	"no_queue":                   inBroker.has("The SQS queue doesn't exist", "Create the queue"),
-	"queue_forbidden":            inBroker.has("weir may not send to the queue", "Allow sqs:SendMessage on the queue"),
+	"queue_forbidden":            inBroker.has("weir isn't allowed to send to the queue", "Allow sqs:SendMessage on the queue"),
 	"kms_refused": inBroker.has("weir can't use the queue's KMS key",
 		"Enable the key, and allow kms:GenerateDataKey and kms:Decrypt"),
 	"full": inBroker.has("The stream or its server is full", mendRoom),
@@ -252,7 +254,8 @@ func ReasonFor(state machine.State, code string) Reason {
 	switch {
 	case state == machine.Uncertain:
 		r.Words = cmp.Or(r.Words, "The provider may or may not have received the usage")
-		r.advise(Recover, "Run weir recover, which checks the provider's sums to find out whether the usage has arrived")
+		r.advise(Recover, "Run weir recover, which checks the provider's sums to find out whether the usage has arrived, "+
+			"and offers to send it again if it hasn't")
 	case state == machine.Rejected && r.place == dropped:
 		r.Act = Resend.Name
 	case state == machine.Rejected && r.Mend != mendOutside:

@@ -43,7 +43,7 @@ func (d *draft) investigate(ctx context.Context, f inspect.Filter) (map[int64]re
 		found, made, err := reconciler.Search(ctx, items, (d.request.MaxRequests+1)/2)
 		var unsearched string
 		if errors.Is(err, reconcile.ErrDenied) {
-			unsearched = " (by the sums alone: the API token may not search for events)"
+			unsearched = " (by the sums alone: the API token isn't allowed to search for events)"
 		} else if err != nil {
 			d.Broken[lane] = err
 		}

@@ -278,7 +278,7 @@ func replaceAll(ctx context.Context, tx pgx.Tx, all []Successor, by machine.Oper
 		return err
 	}
 	if len(gone) != len(all) {
-		return fmt.Errorf("%s changed just now: run it again without --yes and --token", units.Plural(len(all)-len(gone), "item"))
+		return fmt.Errorf("%s changed just now: run the command again without --yes and --token", units.Plural(len(all)-len(gone), "item"))
 	}
 	receipts, err := outbox.Enqueue(ctx, tx, items...)
 	if err != nil {

@@ -46,7 +46,8 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 		}
 		answer := "They are held too, until you run weir release."
 		if d.mayHoldUsage(f.Lanes) {
-			answer += " Usage is still counted. Release it before its invoice closes, or it misses that invoice."
+			answer += " weir still adds up the tenant's usage, but doesn't send it. " +
+				"Release it before its invoice closes, or it misses that invoice."
 		}
 		if d.db.Settings.Several() {
 			answer += " The hold applies only in database " + d.db.Settings.Label() +
@@ -134,7 +135,7 @@ func (db *Database) releaseLeft(ctx context.Context, applied *Applied, by machin
 		ids, err = control.ReleaseLeft(ctx, db, applied.Standing, by)
 	}
 	applied.Besides, applied.Producers = applied.Besides+len(ids), open
-	return fetch.Wrap("the hold has ended, but may have left items: run weir release again", err)
+	return fetch.Wrap("the hold has ended, but some items may still be held: run weir release again", err)
 }
 
 // awaitProducers waits for the transactions that have written to the outbox by now, at most for producersWait. It returns

@@ -130,7 +130,7 @@ func (s *Status) Shown(lane string) map[machine.State]int64 {
 func (db *Database) health(ctx context.Context, s *Status) error {
 	o, err := db.overview(ctx, inspectIfQuick)
 	if pgerr.Missing(err) {
-		s.Title = "weir's database role may not read whether anything flows. " + Unread
+		s.Title = "This database role isn't allowed to read whether anything flows. " + Unread
 		s.Subtitle = "Nothing is verified."
 		s.Unverified = []Gap{}
 		s.OldestUnknown = true

@@ -15,7 +15,7 @@ SELECT meter
 
 // MetersWithLevels returns the stored time-weighted meters that have levels.
 func MetersWithLevels(ctx context.Context, db fetch.DB) ([]string, error) {
-	return fetch.Values[string](ctx, db, "look for levels", metersWithLevelsSQL)
+	return fetch.Values[string](ctx, db, "look for time-weighted meters that are in use", metersWithLevelsSQL)
 }
 
 const futureCorrectionsSQL = `
@@ -32,5 +32,6 @@ func FutureCorrections(ctx context.Context, db fetch.DB) ([]string, error) {
 
 // HasRepeats reports whether weir has taken back usage of an entry of usage.tables, because it was billed twice.
 func HasRepeats(ctx context.Context, db fetch.DB, entry string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "look for repeated usage", `SELECT EXISTS (SELECT FROM weir.repeated_usage WHERE source = $1)`, entry)
+	return fetch.Value[bool](ctx, db, "look for usage that was counted twice",
+		`SELECT EXISTS (SELECT FROM weir.repeated_usage WHERE source = $1)`, entry)
 }

@@ -34,7 +34,7 @@ func Note(ctx context.Context, db machine.DB, e Event) error {
 INSERT INTO weir.events (kind, level, lane, item, text, by)
 VALUES ($1, $2, $3, $4, $5, $6)
     ON CONFLICT DO NOTHING`, e.Kind, e.Level, e.Lane, e.Item, sanitize.Line(e.Text), e.By)
-	return fetch.Wrap("record an event", err)
+	return fetch.Wrap("save an entry for the console's list of events", err)
 }
 
 const eventsSQL = `
@@ -46,7 +46,7 @@ const eventsSQL = `
 
 // ReadEvents returns the latest events and acts of people, the newest first. What several relays have told is there once.
 func ReadEvents(ctx context.Context, db machine.DB, limit int) ([]Event, error) {
-	all, err := asjson.List[Event](ctx, db, "read events", eventsSQL, limit*mostWitnesses)
+	all, err := asjson.List[Event](ctx, db, "read the console's list of events", eventsSQL, limit*mostWitnesses)
 	events := withoutEchoes(all)
 	return events[:min(limit, len(events))], err
 }

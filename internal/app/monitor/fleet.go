@@ -163,7 +163,7 @@ func (f *Fleet) AllStandBy() bool {
 func LeaderLag(ctx context.Context, db machine.DB) (time.Duration, error) {
 	f, err := ReadFleet(ctx, db)
 	if err == nil && f.Leader() == nil {
-		err = errors.New("no relay reports that it streams")
+		err = errors.New("no relay reports that it reads the WAL")
 	}
 	return f.Lag(), err
 }
@@ -291,7 +291,7 @@ func ReadBacklogs(ctx context.Context, db machine.DB, p provider.Provider, relay
 		}
 	}
 	starts, _ := json.Marshal(OpenFrom(relays)) // names and numbers can't fail
-	all, err := asjson.List[Backlog](ctx, db, "read the open items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
+	all, err := asjson.List[Backlog](ctx, db, "read the unsent items", backlogSQL, served, p.InvoiceGrace.Seconds(), MostOpen, stopping, string(starts))
 	for i := range all {
 		if (all[i].AwaitsSums || all[i].Doubled) && err == nil {
 			err = all[i].readNext(ctx, db, p)
@@ -310,6 +310,6 @@ SELECT d.id, u.since, coalesce(u.source, ''), ` + closing.AtSQL + `
 
 // readNext sets Next.
 func (b *Backlog) readNext(ctx context.Context, db machine.DB, p provider.Provider) error {
-	rows := fetch.Rows(ctx, db, "read the open items", nextSQL, b.Lane, p.InvoiceGrace.Seconds(), b.First, MostOpen)
+	rows := fetch.Rows(ctx, db, "read the unsent items", nextSQL, b.Lane, p.InvoiceGrace.Seconds(), b.First, MostOpen)
 	return rows.Each([]any{&b.Next.First, &b.Next.Since, &b.Next.Source, &b.Next.Closes}, func() error { return nil })
 }

@@ -55,7 +55,7 @@ SELECT *, NOT ` + inspect.UnexplainedSQL + ` AS explained,
 
 // ReadDrifts returns unresolved drifts, the oldest first, and the unclear ones last.
 func ReadDrifts(ctx context.Context, db machine.DB, f HourFilter, limit int) ([]Drift, error) {
-	return asjson.List[Drift](ctx, db, "read drifts", driftsSQL, f.arguments(limit)...)
+	return asjson.List[Drift](ctx, db, "read the hours that differ from the provider's sums", driftsSQL, f.arguments(limit)...)
 }
 
 // Calendar is how the hours of a period compare with the provider's sums.
@@ -111,5 +111,5 @@ SELECT (SELECT count(*) FROM (TABLE agreed EXCEPT TABLE drifts EXCEPT TABLE wait
 
 // ReadCalendar reads what earlier comparisons have found in a period, which begins at a full hour.
 func ReadCalendar(ctx context.Context, db machine.DB, f HourFilter) (Calendar, error) {
-	return asjson.Row[Calendar](ctx, db, "read the compared hours", calendarSQL, f.arguments(Most)...)
+	return asjson.Row[Calendar](ctx, db, "read which hours were compared with the provider's sums", calendarSQL, f.arguments(Most)...)
 }

@@ -30,7 +30,7 @@ func BoundByTime(ctx context.Context, db machine.DB, f inspect.Filter) (inspect.
 		return f, nil
 	}
 	var after, before int64
-	rows := fetch.Rows(ctx, db, "find the items of that time", idsInTimeSQL, f.Since, f.Until, f.Until.IsZero())
+	rows := fetch.Rows(ctx, db, "find the items of the selected time range", idsInTimeSQL, f.Since, f.Until, f.Until.IsZero())
 	if err := rows.One(&after, &before); err != nil {
 		return f, err
 	}

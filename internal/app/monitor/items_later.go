@@ -56,7 +56,7 @@ func ReadLaterItems(ctx context.Context, db machine.DB, s LaterSearch, visit fun
 	if err != nil {
 		return false, err
 	}
-	rows := fetch.Rows(ctx, db, "find later items with the same key", laterItemsSQL,
+	rows := fetch.Rows(ctx, db, "find later items with the same ordering key", laterItemsSQL,
 		s.Lane, string(s.Order), after, string(places), s.States, s.Most, after+laterRange)
 	read := 0
 	var item LaterItem

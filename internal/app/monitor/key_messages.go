@@ -43,7 +43,7 @@ func ReadKeyMessages(ctx context.Context, db machine.DB, lane string, from map[s
 	}
 	lowest := slices.Min(slices.Collect(maps.Values(from)))
 	var m KeyMessage
-	rows := fetch.Rows(ctx, db, "read the messages of the replayed keys", keyMessagesSQL, lane, lowest, string(firstIDs))
+	rows := fetch.Rows(ctx, db, "read the messages of the replayed ordering keys", keyMessagesSQL, lane, lowest, string(firstIDs))
 	return rows.Each([]any{&m.ID, &m.Key, &m.SubjectRef, &m.FirstAttempt, &m.Stopped}, func() error {
 		visit(m)
 		return nil

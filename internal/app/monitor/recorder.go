@@ -76,7 +76,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	})
 	s := r.sample()
 	r.add(s.rollups(r.samples[len(r.samples)-1]))
-	r.journal.add(s, Event{Kind: "stopped"}, "`%s` stopped.", s.Owner)
+	r.journal.add(s, Event{Kind: "stopped"}, "Relay `%s` stopped.", s.Owner)
 	_ = r.write(context.WithoutCancel(ctx), s, lastWithin) // a chart lacks a few seconds
 }
 

@@ -103,7 +103,7 @@ func (s *sample) sharing(lane string) float64 {
 
 // ReadRollups returns the rollups that begin at since or later, the oldest first. width is one minute, or fifteen.
 func ReadRollups(ctx context.Context, db machine.DB, width time.Duration, since time.Time) ([]Rollup, error) {
-	return asjson.List[Rollup](ctx, db, "read rollups", `
+	return asjson.List[Rollup](ctx, db, "read the data of the console's charts", `
 SELECT * FROM weir.rollups WHERE minutes = $1 AND at >= $2 ORDER BY at, lane`, int(width.Minutes()), since)
 }
 
@@ -130,5 +130,5 @@ SELECT (SELECT count(*) FROM rollups) + (SELECT count(*) FROM events) + (SELECT 
 
 // Prune removes a batch of old rollups, events and reports, and returns their number.
 func Prune(ctx context.Context, db machine.DB) (removed int64, err error) {
-	return fetch.Value[int64](ctx, db, "remove old rollups", pruneSQL)
+	return fetch.Value[int64](ctx, db, "remove old data of the console's charts", pruneSQL)
 }

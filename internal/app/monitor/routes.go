@@ -28,5 +28,6 @@ SELECT CASE WHEN (SELECT (report -> 'lanes' -> $1::text ->> 'batch')::int > 1
 // TriedByOtherRoute counts the unsettled items of a lane that were first tried within some time, and have no stored
 // route, if the last relay's usual route wasn't this one. Release 0.11.0 stored none, and sent all items by one route.
 func TriedByOtherRoute(ctx context.Context, db machine.DB, lane string, usual machine.Route, within time.Duration) (int64, error) {
-	return fetch.Value[int64](ctx, db, "look for items without a route", otherRouteSQL, lane, usual == machine.Streamed, within)
+	return fetch.Value[int64](ctx, db, "look for items that were tried on another of Stripe's endpoints",
+		otherRouteSQL, lane, usual == machine.Streamed, within)
 }

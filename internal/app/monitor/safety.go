@@ -168,7 +168,8 @@ SELECT (SELECT at FROM latest) AS audited,
 
 // ReadSafety reads whether the money is safe. Repeats in messageLanes bill nothing.
 func ReadSafety(ctx context.Context, db machine.DB, p provider.Provider, messageLanes ...string) (*Safety, error) {
-	return asjson.Row[*Safety](ctx, db, "read audits and drifts", safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds(),
+	return asjson.Row[*Safety](ctx, db, "read the results of audits and of comparisons with the provider",
+		safetySQL, Most, p.InvoiceGrace.Seconds(), p.Remembers.Seconds(),
 		append([]string{}, messageLanes...))
 }
 

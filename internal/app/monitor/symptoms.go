@@ -72,7 +72,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 			fades = TicketNotice
 		}
 		p := add(0, fades, problem.SlotRecreated, fmt.Sprintf("%s This notice disappears after %.0f minutes.", fix, fades.Minutes()),
-			"has created a new slot (%s). No item is lost.", reason)
+			"has created a new replication slot (%s). No item is lost.", reason)
 		*p = p.As(severity)
 	}
 	if !s.streams() && s.Stream.Mode != replication.Standby && !fails(relay.StepStream) && !s.Home.Away {
@@ -85,7 +85,7 @@ func (s *sample) symptoms(before *sample) (all []symptom) {
 	if s.Stream.Mode == replication.Standby && s.Stream.LagSeconds > 0 {
 		// The server ends a lost connection after wal_sender_timeout, 20 s by default.
 		add(30*time.Second, 0, delivery.SlotHeld, "Items are found by polling. `weir doctor` names the process, and says how to end it.",
-			"can't read the WAL, because a process that isn't a relay is using weir's replication slot.")
+			"can't read the WAL, because another process holds weir's replication slot, and no relay is reading from it.")
 	}
 	// With nothing to count, a relay saves its position once in 16 MiB.
 	if c := s.Checkpoint; s.streams() && c != nil && c.LSN > c.Confirmed+32<<20 && s.at.Sub(c.WrittenAt) > time.Minute && !fails(relay.StepCheckpoint) {

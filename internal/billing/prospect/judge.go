@@ -128,7 +128,7 @@ func Judge(all []Prospect, now time.Time) (Lateness, string) {
 			all[shortened].Customer, units.Time(all[shortened].Shortened), units.Time(all[shortened].Closes), onlyCustomer(all))
 	case cut >= 0:
 		return MaybeUnsubscribed, fmt.Sprintf("Unknown: the billing period of %s ended early, at %s, and weir knows of no "+
-			"later period.",
+			"later period. Check the subscription at the provider.",
 			all[cut].Customer, units.Time(all[cut].Cut))
 	case unseen >= 0:
 		return MaybeUnlined, fmt.Sprintf("Unknown: weir has seen no subscription of %s yet. With monthly periods, the first "+

@@ -28,7 +28,7 @@ var (
 	_ = topic.Declare(problem.Kind{Code: "account.account_mismatch", Severity: problem.Ticket,
 		Title: "The API key belongs to another account"})
 	_ = topic.Declare(problem.Kind{Code: "account.livemode_mismatch", Severity: problem.Ticket,
-		Title: "A meter's mode (test or live) isn't the key's"})
+		Title: "A meter's mode (test or live) isn't the API key's"})
 	MetersUnreadable = topic.Declare(problem.Kind{Code: "account.meters_unreadable", Severity: problem.Warning,
 		Title: "The provider's meters aren't checked"})
 	_ = topic.Declare(problem.Kind{Code: "account.no_meters", Severity: problem.Ticket,
@@ -46,7 +46,7 @@ var (
 	_ = topic.Declare(problem.Kind{Code: "account.meter_preaggregated", Severity: problem.Ticket,
 		Title: "A meter counts only the latest event"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_shared", Severity: problem.Ticket,
-		Title: "A level, such as seats, shares a meter"})
+		Title: "Several meters feed one that bills the latest value"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_filters", Severity: problem.Ticket,
 		Title: "A metric's filters drop usage"})
 	_ = topic.Declare(problem.Kind{Code: "account.meter_sql", Severity: problem.Warning,

@@ -30,7 +30,7 @@ var ErrChanged = errors.New("something has changed since this preview, so nothin
 
 // Changed returns the error for a token whose preview is out of date.
 func Changed(token string) error {
-	return fmt.Errorf("--token %s: %w: run it again without --yes and --token", token, ErrChanged)
+	return fmt.Errorf("--token %s: %w: run the command again without --yes and --token", token, ErrChanged)
 }
 
 var form = regexp.MustCompile(`^[0-9A-Za-z]{4}-[0-9A-Za-z]{4}$`)

@@ -9,7 +9,7 @@ import (
 // The kinds of a check that fails.
 var (
 	Denied = Health.Declare(Kind{Code: "unchecked.denied", Severity: Warning,
-		Title: "A check may not read what it needs"})
+		Title: "A check isn't allowed to read what it needs"})
 	Failed = Health.Declare(Kind{Code: "unchecked.failed", Severity: Ticket,
 		Title: "A check fails"})
 )

@@ -91,7 +91,8 @@ func printLeft(w kit.Text, act *action.Act, most int) {
 	if act.Left == 0 {
 		return
 	}
-	w.Say("Left unchanged, because the database refused or they had changed since the preview: %s.", units.Plural(act.Left, "item"))
+	w.Say("Left unchanged: %s. weir skips items that have changed since the preview, or that the database refuses to "+
+		"change.", units.Plural(act.Left, "item"))
 	for _, item := range act.LeftItems[:min(most, len(act.LeftItems))] {
 		w.Say("  item %d: %s", item.ID, item.Now)
 	}

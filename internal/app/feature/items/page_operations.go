@@ -159,8 +159,7 @@ func (p *operationPage) Title() string {
 	case p.FinishedAt == nil:
 		return fmt.Sprintf("%s of %s %s so far.", web.Number(p.Done), web.Plural(p.Asked, "item"), done)
 	case p.Left > 0:
-		return fmt.Sprintf("%s %s. Skipped %s that had changed since the preview.", web.Plural(p.Done, "item"), done,
-			web.Number(p.Left))
+		return fmt.Sprintf("%s %s, and %s skipped.", web.Plural(p.Done, "item"), done, web.Number(p.Left))
 	}
 	return web.Plural(p.Done, "item") + " " + done + "."
 }

@@ -102,7 +102,7 @@ func (p *previewPage) Title() string {
 	case p.Act != nil:
 		return fmt.Sprintf("%s has confirmed this preview.", p.Act.Actor)
 	case p.Changed != nil:
-		return "The hour has changed since this preview. Nothing was done."
+		return "The hour's sums have changed since this preview. Nothing was done."
 	case p.Lapsed:
 		return "This preview is older than 10 minutes. Nothing was done."
 	case p.Ready == 0 && p.Changes():

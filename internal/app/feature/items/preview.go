@@ -42,7 +42,7 @@ func printPreview(a *kit.App, w kit.Text, p *admin.Preview) {
 		PrintEffects(w, p)
 		return
 	default:
-		w.Say("Nothing to do.")
+		w.Say("Nothing was changed: all of these items are left out, for the reasons above.")
 		return
 	}
 	PrintEffects(w, p)
@@ -203,6 +203,7 @@ func printFindings(a *kit.App, w kit.Text, f *admin.Preview) {
 			provider, units.Plural(undecided, "item"))
 	}
 	if f.Skipped > 0 {
-		w.Say("Skipped %s to %s: resolve these items and run it again, or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)
+		w.Say("Skipped %s to %s, so some items weren't checked. Resolve the checked items and run the command again, "+
+			"or raise --max-requests.", units.Plural(f.Skipped, "request"), provider)
 	}
 }

@@ -116,7 +116,7 @@ func printGroup(w kit.Text, g admin.Group, now time.Time) {
 		w.Say("  OUT OF ORDER: %s", g.Overtaken.Warning())
 	}
 	if g.State == machine.Uncertain {
-		w.Say("  Act now.")
+		w.Say("  Act now: sending an item again is safe only while the destination still recognises duplicates.")
 	}
 }
 
@@ -130,6 +130,6 @@ func printMisaddressed(w kit.Text, all []admin.Misaddressed) {
 		if m.Successor == "" && len(m.Tenants) > 1 {
 			hint += " If the tenants belong to different customers, run it for each with --tenant."
 		}
-		w.Say("  %s has %s.%s\n  %s", m.Customer, m.Words(), hint, m.Command())
+		w.Say("  The unknown customer %s has %s.%s\n  %s", m.Customer, m.Words(), hint, m.Command())
 	}
 }

@@ -154,7 +154,7 @@ func printReplacements(a *kit.App, w kit.Text, found *admin.Replacements) {
 	printChecks(w, found.Checks)
 	if i := slices.IndexFunc(found.Items, func(s admin.Successor) bool { return s.Risky }); i >= 0 {
 		w.Say("\nCAUTION (%s, beginning with item %d): %s. If so, it is %s twice.\n"+
-			"Look at what has arrived first. Add %s, if you accept that risk.",
+			"First check at the destination what has arrived. Add %s, if you accept that risk.",
 			units.Plural(found.Risky, "item"), found.Items[i].Old, found.Items[i].Why, found.Fate, found.Fate.TwiceFlag())
 	}
 	printOutOfOrder(w, found.OutOfOrder)
