@@ -55,7 +55,7 @@ func (o *Options) retry(ctx context.Context, db *sql.DB, do func() error) error 
 		o.Blocked(holder)
 		if wait.For(ctx, 2*o.LockTimeout) != nil || time.Since(began) > patience {
 			return fmt.Errorf("weir's tables stay in use, so the migration can't lock them. "+
-				"The oldest transaction on them is %s. End that transaction, or allow a longer lock timeout, "+
+				"The oldest transaction on them is %s. End that transaction, or allow a longer lock timeout (--lock-timeout), "+
 				"and migrate again: %w", holder, err)
 		}
 		_, _ = db.ExecContext(ctx, vacateSQL) // if it fails, so does the next try

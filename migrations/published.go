@@ -53,7 +53,7 @@ func checkPublished(ctx context.Context, db Queryer, o Options) error {
 	}
 	if len(warned) > 0 && o.Warning != nil {
 		o.Warning(fmt.Sprintf("The publication %s includes weir's tables. If a subscriber stops at a table or "+
-			"column that this upgrade adds, create it there too.", namesOf(warned)))
+			"column that this upgrade adds, create that table or column on the subscriber too.", namesOf(warned)))
 	}
 	return nil
 }

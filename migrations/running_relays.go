@@ -62,8 +62,8 @@ $relays$;
 `, condition, findRelaysSQL, ErrRelaysRun, advice+stopAdvice)
 }
 
-const stopAdvice = " Stop them, or with Helm scale to zero (--set replicas=0, with the image that runs), and try again." +
-	" Producers can keep running. A relay that was killed may count as running for two minutes"
+const stopAdvice = " Stop them, or with Helm scale to zero (--set replicas=0, keeping the current image), and try again." +
+	" Your application can keep running. A relay that was killed may count as running for two minutes"
 
 var (
 	// refuseUpgradeSQL comes before an upgrade changes anything. It runs again once the upgrade has replaced the trigger,

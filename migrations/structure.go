@@ -84,7 +84,7 @@ $$`
 // versionOfStructure returns the version from which Up goes on. A structure from before weir.applied_source doesn't say its
 // version. It passes for that of the last step whose tables it has, since the later steps can be repeated.
 func versionOfStructure(ctx context.Context, db Queryer) (int64, error) {
-	const step = "read the version of the structure"
+	const step = "read the version of weir's tables"
 	present, err := fetch.Values[string](ctx, db, step,
 		`SELECT 'weir.' || relname FROM pg_class WHERE relnamespace = 'weir'::regnamespace`)
 	if err != nil {

@@ -143,7 +143,7 @@ func (l *billingLane) report(found []problem.Case, err error) {
 		return
 	}
 	if len(found) == 0 && (wasUnknown || len(l.found.get()) > 0) {
-		l.log.Info(l.provider+" accepts the key, and the meters have no issues", "mode", l.Records.Mode(),
+		l.log.Info(l.provider+" accepts the API key, and the meters have no issues", "mode", l.Records.Mode(),
 			"problem", "account")
 	}
 	l.note(found)

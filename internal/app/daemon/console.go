@@ -44,8 +44,9 @@ func Console(ctx context.Context, with Config, actor string, show func(address s
 func consoleOfRelay(ctx context.Context, with Config) (*pages, error) {
 	settings := with.Settings.HTTP.Console
 	if !settings.HasUsers() {
-		return nil, &config.Error{Problem: "http.console.users is missing, so nobody could sign in: set it, users_file or proxy.user_header; " +
-			"or set http.console.listen to off and run weir console, which prints an address that signs you in"}
+		return nil, &config.Error{Problem: "http.console.users is missing, so nobody could sign in. Set it, " +
+			"or http.console.users_file, or http.console.proxy.user_header. " +
+			"Or set http.console.listen to off and run weir console, which prints an address that signs you in"}
 	}
 	p, err := listenForPeople(ctx, with, settings.Listen)
 	if err == nil {

@@ -59,7 +59,7 @@ func (p *process) listenForEvents(ctx context.Context, address string) (*listene
 	l, err := bind(address, "usage.ingest.listen, or off", p.Guard(handler), log)
 	if err == nil {
 		l.server.ConnState = limitConnections(maxProducers)
-		log.Info("taking usage", "address", l.address(), "path", path)
+		log.Info("accepting usage over HTTP", "address", l.address(), "path", path)
 	}
 	return l, err
 }
@@ -68,7 +68,8 @@ func (p *process) listenForEvents(ctx context.Context, address string) (*listene
 func unrouted(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusNotFound)
-	writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + labelledPath + ", and ask a relay that serves it"})
+	writeJSON(w, map[string]string{"error": "name the tenant's database in the path, as in " + labelledPath +
+		", and send the request to a relay that serves that database"})
 }
 
 func intakeMetrics(status func() ingest.Status) metric.Scraped {

@@ -13,7 +13,7 @@ func (w *work) newCustomersJob(lane string, r *reconcile.Reconciler) job.Job {
 	var covered time.Time
 	return job.Job{
 		Name:    "new_customers/" + lane,
-		Failure: "new customers aren't looked up in lane " + lane,
+		Failure: "weir can't check that the provider knows the new customers of lane " + lane,
 		Lane:    lane,
 		Every:   min(w.Settings.Reconcile.Interval, time.Minute),
 		Ready:   w.atHome,

@@ -32,7 +32,7 @@ func (s *site) refuseOtherRoute(ctx context.Context) error {
 		}
 		return refusef("lane %s has %s that an earlier release has tried with another value of stream. A retry would use "+
 			"a different endpoint, so %s may bill the usage twice: set lanes.%[1]s.%[4]s.stream to %[5]s for now. "+
-			"Change it once those items are sent and weir queue lists no uncertain item, or after %[6]s",
+			"Change it once those items are sent and weir queue lists no uncertain item, or %[6]s after their first attempt",
 			l.Name, units.Plural(int(items), "item"), provider.Name, provider.Type, before, provider.Memory())
 	}
 	return nil

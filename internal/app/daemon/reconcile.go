@@ -55,13 +55,14 @@ func (w *work) reconcileOnce(ctx context.Context, reconcilers map[string]*reconc
 	}
 	for lane, r := range reconcilers {
 		if _, err := r.RunIfDue(ctx); err != nil && ctx.Err() == nil {
-			w.log.Warn("reconcile: round failed; results so far are saved", "lane", lane, "error", err)
+			w.log.Warn("reconcile: the comparison with the provider's sums failed; results so far are saved, and a later run goes on",
+				"lane", lane, "error", err)
 		}
 		if !w.Settings.Confirms(lane) || w.lastSent(lane).IsZero() {
 			continue
 		}
 		if err := r.LookUpNewCustomers(ctx); err != nil && ctx.Err() == nil {
-			w.log.Warn("new customers aren't looked up", "lane", lane, "error", err)
+			w.log.Warn("weir can't check that the provider knows the new customers", "lane", lane, "error", err)
 		}
 	}
 }

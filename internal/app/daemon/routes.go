@@ -50,7 +50,7 @@ func (served sites) route(all http.HandlerFunc, one func(*site) http.HandlerFunc
 			h.ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "this relay serves no database "+sanitize.Line(label)+": /status lists those that it does", http.StatusNotFound)
+		http.Error(w, "this relay serves no database "+sanitize.Line(label)+": /status lists its databases", http.StatusNotFound)
 	}
 }
 

@@ -29,7 +29,7 @@ func (w *secretWatch) check(context.Context) {
 	for lane := range sorted.Map(w.config.Lanes) {
 		if err := w.config.CheckSecretFiles(lane); err != nil {
 			p := accounts.SecretFile.New(
-				"Correct the file before the old secret expires or the relay restarts.",
+				"Correct the secret's file before the old secret expires or the relay restarts.",
 				"A relay still uses the old secret of lane `%s`, since it can't use the new one: %v", lane, err)
 			found = append(found, p.In(lane))
 		}

@@ -73,7 +73,8 @@ func (w *work) pass(ctx context.Context, checks ...func(context.Context) error) 
 		}
 		if !said && ctx.Err() == nil {
 			said = true
-			w.log.Error("nothing is sent until weir has checked its settings against the database", append(pgerr.Attrs(err), "error", err)...)
+			w.log.Error("weir can't check its settings against the database; it keeps trying, and sends nothing until then",
+				append(pgerr.Attrs(err), "error", err)...)
 		}
 		if err := wait.For(ctx, startCheckEvery); err != nil {
 			return err

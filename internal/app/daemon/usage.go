@@ -79,7 +79,7 @@ func (w *work) countUsage(recorder *monitor.Recorder, polled *polledPosition, st
 
 // compareTables adds the comparison of followed tables with what their rows were billed.
 func (w *work) compareTables() {
-	const failure = "followed tables aren't compared with what they were billed"
+	const failure = "weir can't compare the rows of followed tables with the usage that it has billed for them"
 	comparer := &follow.Comparer{DB: w.Pool, Config: w.Settings.Usage.Comparison}
 	w.jobs = append(w.jobs, job.Job{
 		Name:    "comparison",

@@ -30,7 +30,7 @@ func (w *work) subscriptionsJob(l *periods.Learner) job.Job {
 	var started, unresolved bool
 	return job.Job{
 		Name:    "subscriptions/" + l.Lane,
-		Failure: "subscriptions aren't checked in lane " + l.Lane,
+		Failure: "weir can't check the customers' subscriptions at the provider of lane " + l.Lane,
 		Lane:    l.Lane,
 		Every:   max(min(l.Interval, time.Minute), time.Second),
 		Ready:   w.atHome,

@@ -21,12 +21,14 @@ func (d *Doctor) citus(ctx context.Context) {
 		return
 	}
 	if len(n.Managed) > 0 {
-		d.add(check, Fail, fmt.Sprintf("run SELECT undistribute_table('%s', cascade_via_foreign_keys => true), and likewise for the others", n.Managed[0]),
+		d.add(check, Fail, fmt.Sprintf("run SELECT undistribute_table('%s', cascade_via_foreign_keys => true), "+
+			"and likewise for the other tables", n.Managed[0]),
 			"weir's tables must be plain tables, but Citus manages %s", strings.Join(n.Managed, ", "))
 	}
 	switch {
 	case n.Worker == "" && len(n.Workers) == 0:
-		d.add(check, Note, "before you add a worker, read examples/citus/README.md", "this coordinator has no workers, so usage commits with your rows")
+		d.add(check, Note, "before you add a worker, read examples/citus/README.md",
+			"this coordinator has no workers, so usage commits in the same transaction as your rows")
 	case n.Worker == "" && !n.Distributed:
 		d.add(check, Warn, move, "this is a coordinator: once you distribute a table, "+
 			"a crash can commit its rows but lose the usage that was recorded with them")
@@ -40,9 +42,10 @@ func (d *Doctor) citus(ctx context.Context) {
 	case n.Apart:
 		d.add(check, Fail, install, "the functions of schema weir_citus aren't colocated with any table of yours, so usage goes to another worker than your rows")
 	case n.CoordinatorShards:
-		d.add(check, Fail, "move its shards to the workers with citus_drain_node", "the coordinator has shards, whose tenants can't record usage")
+		d.add(check, Fail, "move the coordinator's shards to the workers with citus_drain_node",
+			"the coordinator has shards, whose tenants can't record usage")
 	default:
-		d.ok(check, "this is a worker, and usage commits with your rows")
+		d.ok(check, "this is a worker, and usage commits in the same transaction as your rows")
 	}
 	if !d.Config.Several() {
 		d.findings = append(d.findings, unlistedWorkers([]*Doctor{d})...)

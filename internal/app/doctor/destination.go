@@ -74,7 +74,7 @@ func (d *Doctor) testMeters(ctx context.Context, lane string) {
 	check := "lane " + lane
 	meter, err := count.MeterInTestMode(ctx, d.db, names)
 	if !d.failed(check, err) && meter != "" {
-		d.add(check, Fail, "run weir usage mode live, or use a test key",
+		d.add(check, Fail, "run weir usage mode live, or use a test API key",
 			"the API key is a live key, but meter %s is billed in test mode, so its usage isn't sent", meter)
 	}
 }

@@ -108,9 +108,9 @@ func forecastLane(c *config.Config, in retention.Inflow, early float64, use purp
 		switch {
 		case f.growth < busyGrowth:
 		case use.OnlyMessages():
-			f.cure = "set " + at + ".remove to accepted, and its keep to a time such as 3d or 1h"
+			f.cure = "set " + at + `.remove to "accepted", and ` + at + ".keep to a time such as 3d or 1h"
 		default:
-			f.cure = "set " + at + ".remove and keep, or " + fewerItems
+			f.cure = "set " + at + ".remove and " + at + ".keep, or " + fewerItems
 		}
 		return f
 	}

@@ -39,7 +39,7 @@ func (d *Doctor) health(ctx context.Context) {
 }
 
 // ownName rewords the advice that sends the readers of weir status or the log to doctor's other findings. Advice to run
-// doctor in another role stays.
+// doctor in another role stays. Doctor's own errors get the same advice, so it must hold even if no other finding follows.
 var ownName = strings.NewReplacer("run weir doctor", "run weir doctor", "weir doctor", "this report")
 
 // Examine runs all checks that are possible, and returns their findings. unreachable is the error of the first connection.

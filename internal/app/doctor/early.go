@@ -53,7 +53,7 @@ func earlyPerDay(all []retention.EarlyInflow, lane string) (sum float64) {
 
 // describeEarly returns what a meter's items cost. removes says whether any of the lane's items are ever removed.
 func describeEarly(c *config.Config, in retention.EarlyInflow, removes bool) string {
-	text := fmt.Sprintf("meter %s, with every: %s, made %s in the last %s. At that rate it sends about %s events a month",
+	text := fmt.Sprintf(`meter %s, with "every: %s", made %s in the last %s. At that rate it sends about %s events a month`,
 		in.Meter, units.Duration(c.Usage.Meters[in.Meter].Every), units.Thousands(fmt.Sprint(in.Items))+" items",
 		units.Age(in.Within), roughCount(in.Over(month)))
 	sizes := c.Keeping(in.Lane).Sizes(earlyPayloadBytes)
@@ -63,7 +63,7 @@ func describeEarly(c *config.Config, in retention.EarlyInflow, removes bool) str
 		text += ", which add " + roughBytes(in.Over(month)*sizes.Old) + " each month"
 	}
 	if billing := c.Promises(in.Lane); c.Usage.Meters[in.Meter].Every < billing.UsefulEvery {
-		text += fmt.Sprintf(". With every: %s, %s's sums and alerts would be nearly as up to date",
+		text += fmt.Sprintf(`. With "every: %s", %s's sums and alerts would be nearly as up to date`,
 			units.Duration(billing.UsefulEvery), billing.Name)
 	}
 	return text

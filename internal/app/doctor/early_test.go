@@ -60,11 +60,11 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	}
 	busy(1, 1)
 	finds(map[Level][]string{
-		OK: {"meter tokens, with every: 1s, made 36,000 items in the last 10h", "about 2.6 million events a month"},
+		OK: {`meter tokens, with "every: 1s", made 36,000 items in the last 10h`, "about 2.6 million events a month"},
 	})
 	busy(2, 45)
 	finds(map[Level][]string{
-		OK:   {"With every: 30s, Stripe's"},
+		OK:   {`With "every: 30s", Stripe's`},
 		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
 		Warn: {"set lanes.stripe.keep", "usage.meters.METER.every"},
 	})

@@ -99,7 +99,7 @@ SELECT (SELECT count(*) FROM pg_replication_slots), quote_ident(current_user), `
 		if s.Restart {
 			when = "restart"
 		}
-		keep := fmt.Sprintf("ALTER SYSTEM SET %s = '%s'", s.Name, s.Value)
+		keep := fmt.Sprintf("to keep the current value, run ALTER SYSTEM SET %s = '%s'", s.Name, s.Value)
 		switch {
 		case !n.met(s.Value): // no change makes it worse
 		case s.Next != nil && !n.met(*s.Next):

@@ -79,7 +79,7 @@ func (d *Doctor) views(ctx context.Context) {
 		return
 	}
 	for _, v := range exposed {
-		d.add(check, Fail, v.Fix, "%s lets %s read or change your tables with its owner's rights: run the fix as %s",
+		d.add(check, Fail, v.Fix, "the view %s lets %s read or change your tables with its owner's rights: run the fix as %s",
 			v.Name, v.Roles, v.Owner)
 	}
 }

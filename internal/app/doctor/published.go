@@ -64,7 +64,7 @@ func (d *Doctor) unwritableTables(ctx context.Context) {
 	}
 	for _, t := range found {
 		drop := fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE ONLY %s", t.Publication, t.Listed)
-		fix := drop + "; docs/relay/tables.md says how its inserts can wake a relay safely"
+		fix := drop + "; docs/relay/tables.md says how the table's inserts can wake a relay safely"
 		if !t.Ours {
 			fix = fmt.Sprintf("add weir's columns to the table on each subscriber, and publish all columns: "+
 				"BEGIN; %s; ALTER PUBLICATION %s ADD TABLE ONLY %s; COMMIT; keep its row filter, if it has one", drop, t.Publication, t.Listed)

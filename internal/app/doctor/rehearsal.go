@@ -56,7 +56,8 @@ func (d *Doctor) rehearse(ctx context.Context) {
 		{"enqueue an item", r.stage},
 		{"claim an item", r.claim},
 		{"save an item's outcome", r.settle},
-		{"write the checkpoint", func(ctx context.Context) error { return r.checkpoint(ctx, d.Config.Replication.Slot) }},
+		{"save its progress in weir.checkpoints",
+			func(ctx context.Context) error { return r.checkpoint(ctx, d.Config.Replication.Slot) }},
 		{"register itself in weir.relays", r.join},
 	} {
 		if err := step.do(ctx); err != nil {
@@ -227,7 +228,7 @@ func (r *rehearsal) settle(ctx context.Context) error {
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("as %s: %w", way.state, err)
+			return fmt.Errorf("mark the item as %s: %w", way.state, err)
 		}
 	}
 	return nil

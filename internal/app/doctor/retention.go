@@ -23,7 +23,7 @@ func (d *Doctor) retention(ctx context.Context) {
 	}
 	for _, rule := range rules {
 		lane, keep := rule.Lane, units.Duration(rule.Keep)
-		choose := "set lanes." + lane + ".remove to accepted or to never, after reading docs/operate/retention.md"
+		choose := "set lanes." + lane + `.remove to "accepted" or "never", after reading docs/operate/retention.md`
 		if d.Config.Confirms(lane) {
 			choose = "run weir reconcile list, and resolve the hours that differ"
 		}

@@ -45,7 +45,7 @@ SELECT current_setting('server_version_num')::int, current_setting('server_versi
 	}
 	switch {
 	case synchronous == "off":
-		d.add("synchronous_commit", Warn, "set synchronous_commit = on for the roles of weir and of the producers",
+		d.add("synchronous_commit", Warn, "set synchronous_commit = on for the roles of weir and of your application",
 			"is off: if the server crashes, it may lose the latest commits, even of items that were already sent")
 	case standbys != "":
 		d.add("synchronous_commit", Note, "",

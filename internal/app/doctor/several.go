@@ -76,9 +76,10 @@ func Compare(all []*Doctor) (found []Finding) {
 		}
 		databases[[2]string{p.server, p.database}] = d
 		if anyServed && p.served != nil && !*p.served {
-			fix := "start weir run with this list of databases, and without relay.group"
+			fix := "start another relay (weir run) with the same list of databases, and without relay.group"
 			if group := c.Databases[c.Label()].Group; group != "" {
-				fix = "start weir run with this list of databases, and with relay.group set to " + group
+				fix = "this database is in the group " + group + ": start another relay (weir run) with the same list of " +
+					"databases, and with relay.group set to " + group
 			}
 			fail("relays", fix, "relays serve other databases, but none serves this one: its usage isn't billed")
 		}

@@ -88,7 +88,9 @@ SELECT current_setting('wal_level'), `+onDemandSQL+`,
 	case keep < 0:
 		d.add("max_slot_wal_keep_size", Note, "set it to what the disk can spare", "isn't set: replication.max_retained_wal (%s) protects the disk only while weir runs", units.Size(limit))
 	case keep < 1024: // MB
-		d.add("max_slot_wal_keep_size", Warn, "raise it to a few GB", "is only %d MB: if the relay stops for a short time, it loses the slot, and has to count all items again", keep)
+		d.add("max_slot_wal_keep_size", Warn, "raise it to a few GB",
+			"is only %d MB: even if the relay stops only briefly, it loses its replication slot, and has to recount the "+
+				"items in each state. Nothing is sent twice because of that", keep)
 	default:
 		d.ok("max_slot_wal_keep_size", "is %d MB", keep)
 	}
@@ -106,9 +108,9 @@ func (d *Doctor) publication(ctx context.Context) {
 			fix = fmt.Sprintf("define %s like the publication weir, or set replication.publication to weir", name)
 		}
 		d.add("publication", Fail, fix,
-			"%s doesn't publish the columns of weir.deliveries that the relay reads", name)
+			"the publication %s doesn't publish the columns of weir.deliveries that the relay reads", name)
 	default:
-		d.ok("publication", "%s publishes weir.deliveries", name)
+		d.ok("publication", "the publication %s publishes weir.deliveries", name)
 	}
 }
 

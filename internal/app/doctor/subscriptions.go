@@ -48,7 +48,8 @@ func (d *Doctor) subscriptions(ctx context.Context) {
 			d.add(check, Fail, "compare the subscription's view, grants and settings with docs/relay/tables.md", "%s: %v", name, err)
 		case s.Problem != "" || s.Held > 0: // the check health reports these
 		case !follows:
-			d.add(check, Note, "", "%s isn't in this configuration: another relay has to follow it", name)
+			d.add(check, Note, "",
+				"%s isn't under subscriptions in this configuration: another relay has to turn its rows into items", name)
 		default:
 			d.ok(check, "%s has enqueued %s", name, units.Plural(s.Items, "item"))
 		}

@@ -32,7 +32,7 @@ func (d *Doctor) timeouts(ctx context.Context, lane string, limits exporter.Limi
 	switch {
 	case seconds == nil:
 		d.add(check, Warn, "if the receiver is only slow, "+fix,
-			"%d items have timed out in the last hour, and none of them was accepted since", items)
+			"%d items have timed out in the last hour, and none of them has been accepted since then", items)
 	case *seconds > limits.Timeout.Seconds()/3:
 		d.add(check, Warn, fix, "%d items have timed out in the last hour, and were sent again: "+
 			"the receiver needs about %s for a call, over a third of the timeout of %s",

@@ -74,9 +74,9 @@ func (u *Upgrade) findings() (found []Finding) {
 	if u.From == 0 {
 		return found
 	}
-	fix := "stop all relays, run weir migrate up and weir migrate roles as the owner of the schema and of any followed tables, " +
-		"and start the new relays: see docs/upgrading.md. Before that, read CHANGELOG.md for the upgrade steps that " +
-		"weir can't detect"
+	fix := "stop all relays, run weir migrate up and weir migrate roles as the role that owns the schema weir and " +
+		"any tables in usage.tables, and start the new relays: see docs/upgrading.md. Your application can keep writing " +
+		"meanwhile. Before you begin, read CHANGELOG.md for the upgrade steps that weir can't detect"
 	if len(u.Steps) > 0 {
 		fix = "take the steps above. Then " + fix
 	}

@@ -46,10 +46,11 @@ var upgradeRules = []upgradeRule{
 	{release12, triedByOtherRoute, "lane %s has unfinished items that were first tried with another value of the setting " +
 		"stream, and could be billed twice",
 		"don't change stream to or from true until those items are sent, and weir queue lists no uncertain item"},
-	{release11, lanesWith("stripe.rate", ""), "lane %s has a rate, and now only one relay at a time sends to Stripe",
-		"if you have divided the rate among a database's relays, set it to the total"},
-	{release11, lanesThat(rejectsLater), "lane %s has an order, so an item that the receiver refuses is now retried until its " +
-		"attempts are used up, and later items of its order_key wait",
+	{release11, lanesWith("stripe.rate", ""),
+		"lane %s limits its calls per second with the setting stripe.rate, and now only one relay at a time sends to Stripe",
+		"if you have divided that limit among a database's relays, set stripe.rate to the total"},
+	{release11, lanesThat(rejectsLater), "lane %s sends in order (the setting order), so an item that the receiver " +
+		"refuses is now retried until its attempts are used up, and later items of its order_key wait",
 		"to reject such an item at once as before, write reject_statuses: [400, 413, 422]"},
 	{release11, lanesThat(ordersByDefault), "lane %s sends to a FIFO queue, and now has order: per_key",
 		"to keep no order as before, write order: best_effort"},
@@ -70,10 +71,11 @@ var upgradeRules = []upgradeRule{
 	{release11, unmatchedRows, "rows of subscriptions.%s that match the where condition of no item will stay pending, " +
 		"and so will later rows with the same order_key",
 		"if such rows aren't meant to be sent, set unmatched: skip"},
-	{release11, rowsOf(otherMappingsSQL), "a producer writes the mapping_version %s, and the column now defaults to '1'",
-		"keep writing exactly that value, or a repeated event is billed twice"},
+	{release11, rowsOf(otherMappingsSQL),
+		"your application enqueues items with the mapping_version %s, and that column now defaults to '1'",
+		"keep writing your own value, and don't switch to the default. Otherwise a repeated event is billed twice"},
 	{release11, futureCorrections, "the quarantined item %s takes back usage that is dated in the future",
-		"abandon it, together with the item that it corrects"},
+		"give up this item and the item that it corrects, with weir abandon"},
 	{release11, outdatedCitus, "the function %s of weir_citus is from another release",
 		"run weir migrate citus again after the migration"},
 
@@ -86,14 +88,16 @@ var upgradeRules = []upgradeRule{
 	{release12, rowsOf(readersSQL), "the view %s reads weir.outbox or weir.deliveries, " +
 		"which will no longer have the finished items that weir has packed (compressed)",
 		"if the view needs finished usage items, let it read weir.items after the migration"},
-	{release12, tablesWithDeletions, "rows of usage.tables.%s get deleted, and a new row for the same tenant and time will be " +
-		"held until you say whether it replaces the deleted row",
-		"set reinserted: adds to bill both rows, or reinserted: replaces to bill only the new one. Otherwise weir asks you, " +
-			"also about usage of that table that it has already taken back"},
+	{release12, tablesWithDeletions, "rows of usage.tables.%s get deleted. If a new row has the tenant and time of a " +
+		"deleted row that was billed, weir will bill only what exceeds the deleted row, and hold the rest until you decide",
+		`in the table's settings, write "reinserted: adds" if such a row is further usage, or "reinserted: replaces" if ` +
+			"it corrects the deleted row. Otherwise weir queue will ask you, also about earlier charges that weir has " +
+			"taken off the bill as duplicates of deleted rows"},
 	{release12, metersThat(lacksSameKey),
-		"the time-weighted meter %s has dimensions, and usage will be held if the same key gets a level with other dimensions",
-		"set same_key: moves if the new level replaces the earlier one, or same_key: adds if both levels are owed, " +
-			"as for replicas"},
+		"the time-weighted meter %s has dimensions, and usage will be held unbilled if the same key (such as a " +
+			"server's id) gets a level with other dimensions",
+		`in the meter's settings, write "same_key: moves" if the new level replaces the earlier one, or "same_key: adds" ` +
+			"if both levels are owed, as for replicas"},
 	{release12, metersThat(billsUnvouchedRows),
 		"meter %s bills a table's existing rows (the setting since), and those rows will be held because another job may have " +
 			"reported them",

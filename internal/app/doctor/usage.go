@@ -61,7 +61,7 @@ func (d *Doctor) tables(ctx context.Context) {
 func (d *Doctor) series() {
 	for name, m := range sorted.Map(d.Config.Usage.Meters) {
 		if d.Config.Promises(m.Lane).LimitsSeries && m.MaxSeries > count.StripeSeries && len(m.Dimensions) > 0 && m.Aggregate != "last" {
-			d.add("usage", Warn, "remove max_series, and use fewer dimensions or split the meter",
+			d.add("usage", Warn, "remove the setting max_series, and use fewer dimensions or split the meter",
 				"usage.meters.%s.max_series is %d, but Stripe takes only %d combinations of dimensions for a customer and meter", name, m.MaxSeries, count.StripeSeries)
 		}
 	}

@@ -28,7 +28,7 @@ func (d *Doctor) wraparound(ctx context.Context) {
 	const check = "wraparound"
 	var kind, database string
 	var age int64
-	err := fetch.Rows(ctx, d.db, "read the ages of ids", oldIDsSQL, idsWarn).Each([]any{&kind, &database, &age}, func() error {
+	err := fetch.Rows(ctx, d.db, "check for transaction id wraparound", oldIDsSQL, idsWarn).Each([]any{&kind, &database, &age}, func() error {
 		d.add(check, Warn, fmt.Sprintf("end old transactions, also those in pg_prepared_xacts, drop replication slots that nobody reads, "+
 			"and run VACUUM as a superuser in database %s", pgx.Identifier{database}.Sanitize()),
 			"the %s ids of database %s are near wraparound: after %d million more ids, the server refuses all writes",

@@ -47,7 +47,8 @@ func (all Meters) Refuses(name, aggregate string) error {
 			return fmt.Errorf("%s: %s", why, fix)
 		}
 		if m.Problem(name, m.sent) != nil {
-			return fmt.Errorf("the meter %s reads other payload keys: add this to weir.yaml, and run the command again: "+
+			return fmt.Errorf("the meter %s at Stripe expects the customer or the value under other payload keys than weir sends. "+
+				"Add this to weir.yaml, and run the command again: "+
 				"lanes: {%s: {stripe: {meters: {%[1]s: {customer_key: %[3]q, value_key: %q}}}}}", name, m.lane, m.CustomerKey, m.ValueKey)
 		}
 	}

@@ -27,7 +27,9 @@ func genuine(ctx context.Context, d *shards.Database) error {
 	case found.Kind == home.Same || found.Kind == home.Unattended || found.Kind == home.Unrecorded:
 		return nil
 	case found.Kind.Goes():
-		return fmt.Errorf("it may be a copy of the database that weir knows: start its relay, or see weir adopt --database %s", d.Label)
+		return fmt.Errorf("this database may be a copy of the one that weir knows: start its relay, "+
+			"or see what to do with weir adopt --database %s", d.Label)
 	}
-	return fmt.Errorf("it %s: correct its URL, or see weir adopt --database %s", found.Kind, d.Label)
+	return fmt.Errorf("this database %s: correct its URL, or see what to do with weir adopt --database %s",
+		found.Kind, d.Label)
 }

@@ -74,7 +74,7 @@ func (l *stripeLookup) Customer(ctx context.Context, id string) (*payload.Proble
 	case asked:
 		return payload.Problemf("customer_not_found", "Stripe has no customer %s", id), ""
 	case l.silent:
-		return nil, "Stripe doesn't answer, or the key may not read customers"
+		return nil, "Stripe doesn't answer, or the API key isn't allowed to read customers"
 	}
 	return nil, fmt.Sprintf("weir asks Stripe for %d customers at most", customersMost)
 }

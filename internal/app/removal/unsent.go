@@ -33,7 +33,7 @@ var waitingPlaces = []waitingPlace{
 		Fix: "weir usage status says why"},
 	{Rows: `weir.strays`, What: "groups of raw usage that weir can't add up yet", Fix: "weir usage status says why"},
 	{Rows: `weir.accruals WHERE next_at IS NOT NULL`, What: "levels, such as seats, that still accrue usage",
-		Fix: "record the level 0 for each, and then flush their tenants"},
+		Fix: "record the level 0 for each, and then send the remaining usage with weir run --once --flush"},
 	{Rows: `weir.staged_rows`, What: "rows of subscribed tables that haven't become items", Fix: "weir subscriptions says why"},
 	{Rows: `weir.waiting_usage WHERE reason = 'forgotten'`, What: "old usage events that wait because they may be duplicates",
 		Fix: "bill or dismiss them, as weir queue shows"},
@@ -61,8 +61,8 @@ func (p *Plan) findUnsent(ctx context.Context, tx pgx.Tx) error {
 		fmt.Sprintf(behindCursorsSQL, "weir.cursors", `CASE source WHEN 'usage' THEN source ELSE 'source_' || source END`),
 		fmt.Sprintf(behindCursorsSQL, "weir.subscriptions", `'subscription_' || name`),
 	} {
-		err := p.look(ctx, tx, "weir's cursors", true, func(tx pgx.Tx) error {
-			found, err := fetch.Structs[waitingPlace](ctx, tx, "read the cursors", sql+" ORDER BY 2")
+		err := p.look(ctx, tx, "rows that no relay has read", true, func(tx pgx.Tx) error {
+			found, err := fetch.Structs[waitingPlace](ctx, tx, "find how far relays have read", sql+" ORDER BY 2")
 			places = append(places, found...)
 			return err
 		})

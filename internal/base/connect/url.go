@@ -28,12 +28,14 @@ func parse(url string) (*pgxpool.Config, error) {
 		return nil, err
 	}
 	if found := attrs.FindStringSubmatch(url); found != nil && !slices.Contains([]string{"any", "read-write", "primary"}, found[1]) {
-		return nil, fmt.Errorf("target_session_attrs=%s: weir writes, so it always connects to the primary: leave it out", found[1])
+		return nil, fmt.Errorf("target_session_attrs=%s: weir writes, so it always connects to the primary. "+
+			"Remove this parameter", found[1])
 	}
 	params := config.ConnConfig.RuntimeParams
 	for _, name := range guards {
 		if params[name] != "" {
-			return nil, fmt.Errorf("%s: weir doesn't support this parameter, and won't connect without the protection that it asks for: leave it out", name)
+			return nil, fmt.Errorf("%s: weir doesn't support this parameter, and won't connect without the protection that it "+
+				"asks for. Remove the parameter", name)
 		}
 	}
 	if params["application_name"] == "" && params["fallback_application_name"] != "" {

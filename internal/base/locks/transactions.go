@@ -97,7 +97,7 @@ func IsLocked(err error) bool { return pgerr.Is(err, lockNotAvailable) }
 // Producers names the open transactions that have written to the outbox: all for nil, and otherwise those that are among
 // the given ones.
 func Producers(ctx context.Context, db fetch.DB, among []string) ([]string, error) {
-	return fetch.Values[string](ctx, db, "find open producers", `
+	return fetch.Values[string](ctx, db, "find open transactions that enqueue items", `
 SELECT virtualtransaction
   FROM pg_locks
  WHERE relation = 'weir.outbox'::regclass AND mode = 'RowExclusiveLock'

@@ -29,7 +29,8 @@ var fixes = []struct{ state, routine, fix string }{
 	{"42501", "set_config_option", unfired},
 	{"42501", "set_config_with_handle", unfired}, // since Postgres 16
 	{"42501", "", "the role lacks a privilege. To change items or lanes, connect as a member of weir_operator. " +
-		"For a relay's role, weir doctor lists the missing privileges. For your application's role, see docs/operate/roles.md"},
+		"For a relay's role, GRANT this privilege and any other that weir doctor lists as missing. " +
+		"For your application's role, see docs/operate/roles.md"},
 	{"28P01", "", "the password is wrong or has expired (the server doesn't say which): " +
 		"correct the user and password in {setting}, or ALTER ROLE {role} VALID UNTIL 'infinity'"},
 	{"28000", "InitializeSessionUserId", "ALTER ROLE {role} LOGIN, or correct {setting} if there is no such role"},
@@ -52,9 +53,10 @@ var fixes = []struct{ state, routine, fix string }{
 		"check whether the process was frozen, or short of CPU"},
 	{"55006", "", "the slot or other object is in use: first stop the relay that uses it"},
 	{"55P03", "",
-		"another transaction holds a lock that weir needs: weir doctor names that transaction, and the statement that ends it"},
-	{"23", "", "a constraint refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
-	{"P0", "", "a trigger or function refuses what weir writes: drop it if it isn't one of weir's, or correct it"},
+		"another transaction holds a lock that weir needs: wait for that transaction, or end it. " +
+			"If weir doctor doesn't name the transaction, look for it in pg_locks and pg_stat_activity"},
+	{"23", "", "a constraint refuses a row that weir writes. If you have added that constraint, correct or drop it"},
+	{"P0", "", "a trigger or function refuses what weir writes. If it is one of your own, correct or drop it"},
 }
 
 const wraparound = "the server has run out of transaction ids: weir doctor names the database to vacuum"

@@ -15,7 +15,7 @@ const ClockMost = 2 * time.Minute
 
 // Now returns the time by the database's clock.
 func Now(ctx context.Context, db fetch.Writer) (at time.Time, err error) {
-	return fetch.Value[time.Time](ctx, db, "the database's clock", `SELECT clock_timestamp()`)
+	return fetch.Value[time.Time](ctx, db, "read the database's clock", `SELECT clock_timestamp()`)
 }
 
 // ClockError reports that the database's clock differs too much from another.

@@ -53,12 +53,12 @@ func (in Inspector) itemsInDoubt(ctx context.Context, cases *problem.Found, lane
 		if d.Items > int64(len(d.First)) {
 			ids += ", …"
 		}
-		fix := "list the items with weir list --in-doubt --json, and correct any whose content differs at the destination. " +
-			"Then run weir recover --as confirmed --lane " + d.Lane
+		fix := "list the items with weir list --in-doubt --json, compare each with what the destination has, " +
+			"correct any difference there by hand, and then run weir recover --as confirmed --lane " + d.Lane
 		severity := problem.Ticket
 		if !in.lacksSums(d.Lane, relays) {
 			fix = "relays check these items against the provider's sums, and so does weir reconcile --apply. " +
-				"If the provider reports no sums, " + fix
+				"Only if the provider reports no sums, " + fix
 			forecast, byRelays, failure := in.correctionForecast(ctx, d.Lane)
 			young, unread := fetch.Value[bool](ctx, in.DB, "read the age of items in doubt", youngDoubtSQL, d.First, doubtTakes.Seconds())
 			err = errors.Join(err, failure, unread)
@@ -70,7 +70,7 @@ func (in Inspector) itemsInDoubt(ctx context.Context, cases *problem.Found, lane
 			}
 			fix = cmp.Or(forecast, fix)
 		}
-		found := cases.Add(InDoubt, fix, "lane %s has %s in doubt (%s). Before a failover, "+
+		found := cases.Add(InDoubt, fix, "lane %s has %s in doubt (%s): sent, but perhaps ignored. Before a failover, "+
 			"the destination may have received other content under the same identifiers (idempotency keys). If so, "+
 			"it has ignored the new content as a repeat", d.Lane, items, ids)
 		found.Set(severity)

@@ -31,7 +31,8 @@ SELECT lower(g), upper(g), coalesce(CASE WHEN upper(g) = upper(h.gaps) AND (uppe
 
 // lostTimes gives one warning for each recent failover or restore, and a note for a switchover that has lost nothing.
 func (in Inspector) lostTimes(ctx context.Context, cases *problem.Found, lanes purpose.Lanes) error {
-	recent, err := fetch.Structs[lostTime](ctx, in.DB, "read lost times", lostTimesSQL, lostcommits.LostTimeNotice.Seconds())
+	recent, err := fetch.Structs[lostTime](ctx, in.DB, "look for recent failovers and restores", lostTimesSQL,
+		lostcommits.LostTimeNotice.Seconds())
 	namesSlot := in.Streams
 	for _, lost := range recent {
 		text := lost.condition() + ", weir may have sent items of which this database has no record"
@@ -67,7 +68,8 @@ func (in Inspector) formerSlot() string {
 }
 
 func (in Inspector) dropFormerSlot() string {
-	return "Run this on the former primary: `SELECT pg_drop_replication_slot('" + in.Slot + "');`"
+	return "No relay needs that slot any more. Run this on the former primary, not on the current one: " +
+		"`SELECT pg_drop_replication_slot('" + in.Slot + "');`"
 }
 
 func (l lostTime) mayBeFailover() bool { return l.Cause == home.Failover || l.Cause == "" }

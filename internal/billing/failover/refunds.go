@@ -90,7 +90,7 @@ SELECT h.exporter, coalesce(o.customer, ''), coalesce(o.meter, ''), extract(epoc
 
 // ReadRefunds returns those that are still reported, the largest first.
 func ReadRefunds(ctx context.Context, db fetch.DB) ([]Refund, error) {
-	return fetch.Structs[Refund](ctx, db, "read refunds", refundsSQL, refundNotice.Seconds())
+	return fetch.Structs[Refund](ctx, db, "read the refunds that followed a failover", refundsSQL, refundNotice.Seconds())
 }
 
 // rowsBackSQL adds up the usage that was inserted after one of the sorted times $1, and is dated before it. It bisects

@@ -33,7 +33,7 @@ func ReadDestinations(ctx context.Context, db machine.DB) (Destinations, error) 
 }
 
 func readDestinations(ctx context.Context, db machine.DB, lock string) (all Destinations, err error) {
-	all, err = fetch.Value[Destinations](ctx, db, "home: destinations",
+	all, err = fetch.Value[Destinations](ctx, db, "read the lanes' destinations",
 		`SELECT destinations FROM weir.home WHERE one`+lock)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
@@ -168,11 +168,11 @@ func changeDestinations(ctx context.Context, tx machine.DB, name string, change 
 	}
 	text, err := json.Marshal(all)
 	if err != nil {
-		return fmt.Errorf("home: destinations: %w", err)
+		return fmt.Errorf("save the lanes' destinations: %w", err)
 	}
-	_, err = fetch.Value[bool](ctx, tx, "home: destinations", changeSQL, string(text))
+	_, err = fetch.Value[bool](ctx, tx, "save the lanes' destinations", changeSQL, string(text))
 	if errors.Is(err, pgx.ErrNoRows) {
-		err = errors.New("home: weir.home has no row: start a relay, which adds it")
+		err = errors.New("weir.home has no row: start a relay, which adds it")
 	}
 	return err
 }

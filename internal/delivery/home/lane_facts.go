@@ -38,7 +38,7 @@ SELECT exporter, mode, account, fact,
 func NoteLaneFacts(ctx context.Context, db machine.DB, facts []LaneFact) error {
 	text, _ := json.Marshal(facts) // texts: it can't fail
 	_, err := db.Exec(ctx, noteFactsSQL, string(text))
-	return fetch.Wrap("note where the lanes lead", err)
+	return fetch.Wrap("save each lane's destination", err)
 }
 
 const otherLanesSQL = `

@@ -140,7 +140,7 @@ func (l Looker) adopt(ctx context.Context, f Finding, by machine.Operator, w Wit
 		zeronull.Timestamptz(f.Record.SeenAt), pause(l.Horizon).Seconds(), loss == LacksNone, zeronull.Timestamptz(until))
 	switch {
 	case err != nil:
-		return fmt.Errorf("home: adopt: %w", err)
+		return fmt.Errorf("adopt this database as the one that relays send from: %w", err)
 	case tag.RowsAffected() == 0:
 		return ErrMoved
 	}
@@ -148,14 +148,14 @@ func (l Looker) adopt(ctx context.Context, f Finding, by machine.Operator, w Wit
 }
 
 // ErrMoved is returned if the row or the server has changed since Look: look again. Test with errors.Is.
-var ErrMoved = errors.New("home: the database has changed since it was checked, or was adopted meanwhile")
+var ErrMoved = errors.New("the database was replaced or adopted (weir adopt) since weir last checked it")
 
 // Attend records that a relay works in home, and by which addresses. It returns the recorded time. The row keeps the
 // latest 32 addresses of other relays, which may reach the database in another way.
 //
 // Errors: ErrMoved.
 func (l Looker) Attend(ctx context.Context, home machine.Home) (at time.Time, err error) {
-	err = fetch.Rows(ctx, l.DB, "home: attend", `
+	err = fetch.Rows(ctx, l.DB, "record in weir.home that a relay is running", `
 UPDATE weir.home h
    SET seen_at = greatest(seen_at, clock_timestamp()), name = CASE WHEN name = '' THEN $2 ELSE name END, written_at = now(),
        absent = `+absentSQL("$3::float8")+`,
@@ -165,7 +165,7 @@ UPDATE weir.home h
    AND `+machine.HistorySQL+` = $1
 RETURNING seen_at`, home.History, l.Name, pause(l.Horizon).Seconds(), l.addresses()).One(&at)
 	if errors.Is(err, pgx.ErrNoRows) {
-		err = fmt.Errorf("home: attend: %w", ErrMoved)
+		err = fmt.Errorf("record in weir.home that a relay is running: %w", ErrMoved)
 	}
 	return at, err
 }

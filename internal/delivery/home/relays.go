@@ -109,7 +109,7 @@ SELECT ARRAY(SELECT owner FROM (` + listedSQL + `) r
 // Owners need not be unique: if another process has the name, me gets a number appended.
 func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, error) {
 	if _, err := tx.Exec(ctx, joinSQL); err != nil {
-		return me, nil, fmt.Errorf("home: relays: %w", err)
+		return me, nil, fmt.Errorf("register this relay in weir.relays: %w", err)
 	}
 	others, err := Others(ctx, tx, me)
 	if err != nil {
@@ -118,7 +118,7 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 	if me.Destinations, err = ReadDestinations(ctx, tx); err != nil {
 		return me, nil, err
 	}
-	taken, err := fetch.Value[[]string](ctx, tx, "home: relays", awaitedSQL, PresentFor, me.StartedAt)
+	taken, err := fetch.Value[[]string](ctx, tx, "register this relay in weir.relays", awaitedSQL, PresentFor, me.StartedAt)
 	if err != nil {
 		return me, nil, err
 	}
@@ -133,10 +133,10 @@ func Present(ctx context.Context, tx machine.DB, me Relay) (Relay, []Relay, erro
 	me.Lanes = me.Yield(others)
 	lanes, err := json.Marshal(me.Lanes)
 	if err != nil {
-		return me, nil, fmt.Errorf("home: relays: %w", err)
+		return me, nil, fmt.Errorf("register this relay in weir.relays: %w", err)
 	}
 	if _, err := tx.Exec(ctx, presentSQL, me.Owner, me.Version, me.StartedAt, string(lanes), string(me.Meters)); err != nil {
-		return me, nil, fmt.Errorf("home: relays: %w", err)
+		return me, nil, fmt.Errorf("register this relay in weir.relays: %w", err)
 	}
 	return me, others, nil
 }
@@ -156,11 +156,11 @@ UPDATE weir.relays
 func Renew(ctx context.Context, db machine.DB, me Relay) (renewed bool, err error) {
 	lanes, err := json.Marshal(me.Lanes)
 	if err != nil {
-		return false, fmt.Errorf("home: relays: %w", err)
+		return false, fmt.Errorf("register this relay in weir.relays: %w", err)
 	}
 	const late = PresentEvery + PresentEvery/2
 	done, err := db.Exec(ctx, renewSQL, me.Owner, me.StartedAt, string(lanes), late)
-	return done.RowsAffected() == 1, fetch.Wrap("home: relays", err)
+	return done.RowsAffected() == 1, fetch.Wrap("register this relay in weir.relays", err)
 }
 
 // Glance returns what Present would, and records nothing.
@@ -184,12 +184,12 @@ func Others(ctx context.Context, db machine.DB, me Relay) ([]Relay, error) {
 func Leave(ctx context.Context, db machine.DB, me Relay, claimedIn string) error {
 	_, err := db.Exec(ctx, `DELETE FROM weir.relays WHERE owner = $1 AND started_at = $2 AND $3 IN ('', `+machine.HistorySQL+`)`,
 		me.Owner, me.StartedAt, claimedIn)
-	return fetch.Wrap("home: relays", err)
+	return fetch.Wrap("remove this relay from weir.relays", err)
 }
 
 // Relays returns the relays that are alive: they have reported lately, and no other relay has found them dead since.
 func Relays(ctx context.Context, db machine.DB) ([]Relay, error) {
-	rows := fetch.Rows(ctx, db, "home: relays", `
+	rows := fetch.Rows(ctx, db, "list the running relays", `
 SELECT owner, version, started_at, seen_at, lanes, meters::text
   FROM weir.relays
  WHERE seen_at > clock_timestamp() - $1 * interval '1 second'

@@ -92,10 +92,11 @@ func (l Looker) Testify(ctx context.Context, f Finding, w Witness) (Loss, error)
 		}
 	}
 	if _, err := l.DB.Exec(ctx, testifySQL, w.StartedAt, w.History, is, w.SawItEnd); err != nil {
-		return MayLack, fetch.Wrap("home: testify", err)
+		return MayLack, fetch.Wrap("record that this relay's work has survived the switchover", err)
 	}
 	var silent, witnesses int
-	err := fetch.Rows(ctx, l.DB, "home: read testimonies", testimoniesSQL, PresentFor, was, is, w.StartedAt).One(&silent, &witnesses)
+	err := fetch.Rows(ctx, l.DB, "check whether the other relays' work has survived the switchover", testimoniesSQL,
+		PresentFor, was, is, w.StartedAt).One(&silent, &witnesses)
 	switch {
 	case err != nil:
 		return MayLack, err
@@ -109,7 +110,7 @@ func (l Looker) Testify(ctx context.Context, f Finding, w Witness) (Loss, error)
 
 // lacksClaim reports whether the database is without an item's claim. Tokens only rise.
 func (l Looker) lacksClaim(ctx context.Context, it *machine.Item) (bool, error) {
-	return fetch.Value[bool](ctx, l.DB, "home: look for a claim", `
+	return fetch.Value[bool](ctx, l.DB, "check whether the database still has this relay's latest work", `
 SELECT NOT EXISTS (
        SELECT FROM weir.outbox o, LATERAL (SELECT lease_token FROM weir.deliveries WHERE id = o.id OFFSET 0) d
         WHERE (o.id, o.inserted_at) = ($1, $2) AND d.lease_token >= $3)`, it.ID, it.InsertedAt, it.Token)
@@ -137,7 +138,7 @@ func (l Looker) ReportLate(ctx context.Context, f Finding, w Witness) (recorded 
 		return false, nil
 	}
 	done, err := l.DB.Exec(ctx, reportLateSQL, f.Server.History.String(), w.latestClaim())
-	return done.RowsAffected() == 1, fetch.Wrap("home: record lost claims", err)
+	return done.RowsAffected() == 1, fetch.Wrap("record that a failover has lost some of this relay's work", err)
 }
 
 // promotedSQL returns a time at which the server was promoted already: when the first of its latest rows was inserted
@@ -155,7 +156,8 @@ func (l Looker) lostUntil(ctx context.Context, f Finding, w Witness) (time.Time,
 		return time.Time{}, nil
 	}
 	var promoted, replayed *time.Time
-	if err := fetch.Rows(ctx, l.DB, "home: date the promotion", promotedSQL).One(&promoted, &replayed); err != nil || promoted == nil {
+	rows := fetch.Rows(ctx, l.DB, "find when the standby became the primary", promotedSQL)
+	if err := rows.One(&promoted, &replayed); err != nil || promoted == nil {
 		return time.Time{}, err
 	}
 	// If no relay has come here for long, they may have stayed with the former primary.

@@ -37,5 +37,5 @@ const billsUnnamedSQL = `SELECT EXISTS (SELECT FROM weir.home WHERE name = '' AN
 
 // BillsUnnamed reports whether one of lanes has sent live items, although no relay has given the database a home.
 func BillsUnnamed(ctx context.Context, db machine.DB, lanes []string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "home: name", billsUnnamedSQL, lanes)
+	return fetch.Value[bool](ctx, db, "check whether the setting home is missing", billsUnnamedSQL, lanes)
 }

@@ -142,7 +142,8 @@ func keepsOf(db *admin.Database, consumers []string, keep time.Duration) (map[st
 		consumers = slices.Sorted(maps.Keys(set))
 	}
 	if len(consumers) == 0 {
-		return nil, action.Inputf("no consumer is selected: name one, or set inbox.consumers; weir inbox status lists them")
+		return nil, action.Inputf("no consumer is selected: run weir inbox prune CONSUMER --keep DURATION, " +
+			"or set inbox.consumers. weir inbox status lists the consumers")
 	}
 	keeps := map[string]time.Duration{}
 	for _, name := range consumers {
