@@ -32,7 +32,8 @@ type AuditResult struct {
 
 // errNotStreaming reports that the counter didn't reach the audit's WAL position, so there was nothing to compare the
 // table's counts with. Test with errors.Is.
-var errNotStreaming = errors.New("checkpoint: audit: the stream didn't reach the audit's position: is this relay the one that streams?")
+var errNotStreaming = errors.New("checkpoint: audit: this relay didn't read the WAL up to the audit's position: " +
+	"run the audit on the relay that reads the WAL")
 
 // ErrInterrupted reports that the counter started over during an audit: the stream reconnected, the table was
 // truncated, or the audit took too long. Audit again. Test with errors.Is.

@@ -48,7 +48,8 @@ func (c *Counter) Flush(ctx context.Context) error {
 
 // errSuperseded reports that another relay has created a new slot and counted the table again. This counter must not
 // confirm any position, and its stream is about to lose its slot. Test with errors.Is.
-var errSuperseded = errors.New("checkpoint: the row belongs to another slot now, or is ahead of this relay")
+var errSuperseded = errors.New("checkpoint: the saved WAL position in weir.checkpoints belongs to another slot now, " +
+	"or is ahead of this relay")
 
 // rowTimeout limits the time of a statement on one row.
 const rowTimeout = 15 * time.Second
@@ -143,7 +144,8 @@ SELECT $1::text, $2::text, $3::int, $4::text::pg_lsn, $5::text::jsonb, $6::bool
 		return fmt.Errorf("checkpoint: restore: %w", err)
 	}
 	if tag.RowsAffected() == 0 {
-		return fmt.Errorf("%w: if this relay streams and the error stays, run DELETE FROM weir.checkpoints WHERE slot = '%s'; the relay inserts the row again",
+		return fmt.Errorf("%w: if this relay reads the WAL and the error stays, run DELETE FROM weir.checkpoints WHERE slot = '%s'. "+
+			"That is safe: the relay inserts the row again",
 			errSuperseded, v.Source.Slot)
 	}
 	c.log.Warn("deleted row of weir.checkpoints restored", "slot", v.Source.Slot)

@@ -30,7 +30,7 @@ func Live(ctx context.Context, db DB, slot string) (counts machine.Counts, found
 		return nil, false, nil
 	}
 	if err == nil {
-		counts, err = parseCounts(text)
+		counts, err = parseCounts(slot, text)
 	}
 	return counts, err == nil, fetch.Wrap("checkpoint: read counts", err)
 }

@@ -13,17 +13,17 @@ func TestParseCounts(t *testing.T) {
 		{"empty", `{}`, ""},
 		{"exporter without items", `{"stripe": {}}`, ""},
 		{"all states", `{"s": {"pending": 1, "leased": 2, "accepted": 3, "confirmed": 4, "uncertain": 5, "rejected": 6, "quarantined": 7}}`, ""},
-		{"unknown state", `{"stripe": {"pending": 1, "paused": 2}}`, `exporter "stripe" name the state "paused"`},
+		{"unknown state", `{"stripe": {"pending": 1, "paused": 2}}`, `"stripe" have the state "paused"`},
 		{"no state", `{"stripe": {"": 2}}`, `the state ""`},
 		{"not nested", `{"stripe": 2}`, "not {exporter: {state: items}}"},
 		{"fraction", `{"stripe": {"pending": 1.5}}`, "not {exporter: {state: items}}"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := parseCounts(c.text)
+			_, err := parseCounts("weir", c.text)
 			if c.err == "" && err != nil || c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {
 				t.Errorf("%v, want %q", err, c.err)
 			}
-			if err != nil && !strings.Contains(err.Error(), "delete the row") {
+			if err != nil && !strings.Contains(err.Error(), "DELETE FROM weir.checkpoints WHERE slot = 'weir'") {
 				t.Errorf("%v doesn't say what to do", err)
 			}
 		})

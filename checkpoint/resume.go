@@ -55,20 +55,23 @@ SELECT system_identifier, timeline, lsn::text, counts::text, inexact, updated_at
 	}
 	v.Source.Slot = slot
 	v.Confirmed = v.LSN
-	v.Counts, err = parseCounts(counts)
+	v.Counts, err = parseCounts(slot, counts)
 	return v, true, fetch.Wrap("checkpoint: load", err)
 }
 
-func parseCounts(text string) (machine.Counts, error) {
+func parseCounts(slot, text string) (machine.Counts, error) {
+	const recount = "run DELETE FROM weir.checkpoints WHERE slot = '%s'. That is safe: the relay then recounts the items " +
+		"in each state, and resends nothing because of it"
 	var nested map[string]map[machine.State]int64
 	if err := json.Unmarshal([]byte(text), &nested); err != nil {
-		return nil, fmt.Errorf("the counts are not {exporter: {state: items}}: delete the row of weir.checkpoints, and the relay counts again: %w", err)
+		return nil, fmt.Errorf("the saved counts of items are not {exporter: {state: items}} (%w): "+recount, err, slot)
 	}
 	counts := machine.Counts{}
 	for exporter, states := range nested {
 		for state, n := range states {
 			if state.Index() < 0 {
-				return nil, fmt.Errorf("the counts of exporter %q name the state %q, which this version of weir doesn't know: run the version that wrote it, or delete the row of weir.checkpoints, and the relay counts again", exporter, state)
+				return nil, fmt.Errorf("the saved counts of items for lane %q have the state %q, which this version of weir "+
+					"doesn't know: run the version that wrote them, or "+recount, exporter, state, slot)
 			}
 			counts.Add(exporter, state, n)
 		}

@@ -140,7 +140,7 @@ func (s *Store) MoveBookmark(ctx context.Context, c Claimer) (again bool, err er
 	keeper.moving.Lock()
 	defer keeper.moving.Unlock()
 	var now drawnIDs
-	err = fetch.Rows(ctx, s.db, "read the drawn ids", `SELECT epoch, highest, writers FROM weir.drawn_ids()`).
+	err = fetch.Rows(ctx, s.db, "read the highest item id in use", `SELECT epoch, highest, writers FROM weir.drawn_ids()`).
 		One(&now.epoch, &now.highest, &now.writers)
 	if err != nil {
 		return false, err
@@ -270,7 +270,7 @@ func (s *Store) CheckBookmark(ctx context.Context, c Claimer) (dropped bool, err
 		return false, nil
 	}
 	sql, args := b.statement("bookmark_is_right", variant{}, []parameter{{"exporter", c.Exporter}})
-	right, err := fetch.Value[bool](ctx, s.db, "check the bookmark", sql, args...)
+	right, err := fetch.Value[bool](ctx, s.db, "check the id from which weir searches for unsent items", sql, args...)
 	if err != nil || right {
 		return false, err
 	}

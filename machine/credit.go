@@ -41,14 +41,15 @@ SELECT d.id, d.lease_token, (SELECT identity FROM weir.outbox WHERE id = d.id) F
 
 // credit must run in a transaction.
 func (s *Store) credit(ctx context.Context, f Finding, ids []int64) ([]int64, error) {
-	ids, err := s.changed(ctx, "credit", distrustSQL, ids, f.At, s.home.History, toSeconds(f.Memory), f.Exposed, f.Cause.String())
+	ids, err := s.changed(ctx, "accept items whose usage the provider already has",
+		distrustSQL, ids, f.At, s.home.History, toSeconds(f.Memory), f.Exposed, f.Cause.String())
 	if err != nil {
 		return nil, err
 	}
 	var recoveries []Recovery
 	var identity []byte
 	one := Recovery{To: Accepted, Why: f.Detail}
-	err = fetch.Rows(ctx, s.db, "credit", claimsSQL, ids).Each([]any{&one.ID, &one.Token, &identity}, func() error {
+	err = fetch.Rows(ctx, s.db, "read the items to accept", claimsSQL, ids).Each([]any{&one.ID, &one.Token, &identity}, func() error {
 		copy(one.Identity[:], identity)
 		recoveries = append(recoveries, one)
 		return nil
@@ -69,7 +70,7 @@ SELECT exporter, tenant_key, subject_kind, 'rest-of/weir_' || encode(identity, '
 RETURNING id, inserted_at`
 
 func (s *Store) billRest(ctx context.Context, f Finding) error {
-	const step = "bill the rest of a credited item"
+	const step = "enqueue the part of an item's usage that the provider lacks"
 	var billed, offset int64
 	var inserted time.Time
 	if err := fetch.Rows(ctx, s.db, step, enqueueRestSQL, f.Rest.Of, "billed", f.Rest.Amount).One(&billed, &inserted); err != nil {

@@ -41,7 +41,7 @@ func (s *Store) statuses(ctx context.Context, step, sql string, args ...any) ([]
 // The snapshot's own xmax can't serve as next. It is one above the highest id that has ended, and a running transaction
 // may have a higher id. So SnapshotBounds allocates a transaction id itself, which costs one small WAL record.
 func (s *Store) SnapshotBounds(ctx context.Context) (xmin, next uint64, err error) {
-	err = fetch.Rows(ctx, s.db, "running transactions", `
+	err = fetch.Rows(ctx, s.db, "list the running transactions", `
 SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).One(&xmin, &next)
 	return xmin, next, err
 }
@@ -75,7 +75,7 @@ func (s *Store) nextDue(ctx context.Context, c Claimer, part string, since time.
 		{"from", c.From},
 		c.headsAfter(0),
 	})
-	return s.statuses(ctx, "items due next", sql, args...)
+	return s.statuses(ctx, "find the items that are due next", sql, args...)
 }
 
 // OthersTried reports whether any relay has attempted one of the lane's oldest open items, apart from the given ids.
@@ -90,7 +90,7 @@ func (s *Store) OthersTried(ctx context.Context, c Claimer, ids []int64) (tried 
 		{"ids", ids},
 		c.headsAfter(0),
 	})
-	err = fetch.Rows(ctx, s.db, "look for other tried items", sql, args...).One(&tried)
+	err = fetch.Rows(ctx, s.db, "look for other items that have had an attempt", sql, args...).One(&tried)
 	return tried, err
 }
 

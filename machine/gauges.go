@@ -28,7 +28,7 @@ func (s *Store) Oldest(ctx context.Context, exporters []string) (map[string]time
 	var exporter string
 	var seconds float64
 	lanes, arg := s.lanesFrom(exporters...)
-	err := fetch.Rows(ctx, s.db, "oldest open item", `
+	err := fetch.Rows(ctx, s.db, "find the oldest unsent item", `
 SELECT e.name, o.age
   FROM `+lanes+`
  CROSS JOIN LATERAL (`+oldestSQL+`) o (age)`, arg).Each([]any{&exporter, &seconds}, func() error {
@@ -44,7 +44,7 @@ const maxOverdueScan = 1000
 // Overdue returns one of the oldest open items of exporter that has been due for longer than d, or 0 if there is none.
 func (s *Store) Overdue(ctx context.Context, exporter string, d time.Duration) (id int64, err error) {
 	lanes, arg := s.lanesFrom(exporter)
-	return fetch.Value[int64](ctx, s.db, "overdue items", `
+	return fetch.Value[int64](ctx, s.db, "look for overdue items", `
 SELECT coalesce(min(id), 0)
   FROM `+lanes+`, LATERAL
        (SELECT d.id, d.state, d.next_attempt_at, d.lease_expires_at

@@ -88,7 +88,7 @@ func (s *Store) Successors(ctx context.Context, c Claimer, items []Item) ([]int6
 
 // Halts returns the id of the item that blocks a StopTheLine lane until an operator resolves it, or 0 if there is none.
 func (s *Store) Halts(ctx context.Context, exporter string) (id int64, err error) {
-	return fetch.Value[int64](ctx, s.db, "what stops the line", `
+	return fetch.Value[int64](ctx, s.db, "find the item that blocks the lane", `
 SELECT coalesce((SELECT d.id FROM weir.deliveries d
                   WHERE d.attention AND d.exporter = $1 AND d.lease_token > 0 AND d.quarantine_reason IS DISTINCT FROM 'removed'
                   ORDER BY d.id LIMIT 1), 0)`, exporter)

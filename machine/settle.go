@@ -176,7 +176,7 @@ SELECT d.id, d.lease_token
 // the items that it skipped.
 func (s *Store) Standing(ctx context.Context, claims []Ref) (map[Ref]bool, error) {
 	_, ids, tokens := refs(claims)
-	valid, err := fetch.Structs[Ref](ctx, s.db, "find unsettled items", standingSQL, ids, tokens, s.home.History)
+	valid, err := fetch.Structs[Ref](ctx, s.db, "find sent items whose outcome isn't saved", standingSQL, ids, tokens, s.home.History)
 	return setOf(valid), err
 }
 

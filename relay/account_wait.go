@@ -66,7 +66,7 @@ func (s *sender) awaitingAccount() job.Job {
 	return job.Paced(job.Job{Wake: s.account.news}, func(ctx context.Context) time.Duration {
 		if !s.awaitsAccount() {
 			if p := s.account.current.Swap(nil); p != nil {
-				s.log.Info("the account of the key is known", "problem", delivery.CantSend.Code)
+				s.log.Info("weir now knows which account the lane's API key belongs to", "problem", delivery.CantSend.Code)
 				s.peers.Hurry()
 			}
 			return job.Never

@@ -82,7 +82,7 @@ func (s *sender) othersFail(ctx context.Context, items []machine.Item) bool {
 	claimant, _ := s.due.SearchOldest(ctx) // after an error, the search only takes longer
 	tried, err := store.OthersTried(ctx, claimant, ids)
 	if err != nil {
-		s.log.Warn("other failing items not looked up; this failure uses no attempt", "error", err)
+		s.log.Warn("couldn't check whether other items fail too, so this failure uses up none of the item's attempts", "error", err)
 	}
 	return tried || err != nil
 }

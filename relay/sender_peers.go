@@ -26,7 +26,7 @@ func (s *sender) adjustForPeers(ctx context.Context, items []machine.Item, outco
 			s.peers.RecordDestination(ctx, s.name)
 		case o.Kind != exporter.Quarantined:
 		case !current():
-			*o = handedBack(peerDelay, "this relay couldn't send the item, and left it to another relay")
+			*o = handedBack(peerDelay, "this relay couldn't send the item, and put it back in case another relay can")
 		default:
 			ours, others := s.peers.Scopes(s.name)
 			rival := slices.ContainsFunc(others, func(other machine.Scope) bool { return other.Rules != ours.Rules && other.Overlaps(ours) })

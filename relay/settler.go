@@ -193,7 +193,7 @@ func (s *settler) write(ctx context.Context, batch []settlement) (left []settlem
 			return nil
 		}
 		s.home.Suspect()
-		s.trouble.failed(s.log, s.name, StepSettle, "outcomes were not written", err)
+		s.trouble.failed(s.log, s.name, StepSettle, "the outcomes of sent items weren't saved", err)
 		wait(ctx, machine.Jitter(min(50*time.Millisecond<<min(failures, 6), 2*time.Second)))
 	}
 }
@@ -313,6 +313,6 @@ func (s *settler) giveUp(items int, why error) {
 		return
 	}
 	s.tally.givenUp += items
-	s.log.Error("outcomes not written before the shutdown", "items", items, "error", why,
+	s.log.Error("the outcomes of sent items weren't saved before the shutdown", "items", items, "error", why,
 		"hint", "these items are sent again after their leases have expired, under the same identifiers")
 }

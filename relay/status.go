@@ -257,7 +257,7 @@ func (r *Relay) streaming() error {
 		return errors.New("replication isn't configured")
 	}
 	if s := r.stream.Status(); s.Mode != replication.Streaming {
-		return fmt.Errorf("the stream is %s: %s", s.Mode, s.Reason)
+		return fmt.Errorf("the replication connection is in the state %s: %s", s.Mode, s.Reason)
 	}
 	return nil
 }

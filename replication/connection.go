@@ -53,7 +53,7 @@ func open(ctx context.Context, config Config) (*connection, error) {
 func (c Config) unreachable(err error) error {
 	err = pgerr.From(c.URLSetting, err)
 	if _, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
-		return permanent(fmt.Errorf("replication URL: %w", err), "correct it")
+		return permanent(fmt.Errorf("replication URL: %w", err), "correct the replication URL")
 	}
 	if errors.Is(err, connect.ErrPooler) {
 		return permanent(fmt.Errorf("connect: %w", err), "replication doesn't go through a pooler: point the replication URL straight at the server")

@@ -37,7 +37,7 @@ var (
 	errSilent        = errors.New("the server has not replied")
 	errStopping      = errors.New("the server is shutting down and waits for this stream to end")
 	errEnded         = errors.New("the server ended the stream")
-	errPositionStore = errors.New("position store")
+	errPositionStore = errors.New("saved WAL position")
 	// Postgres 18 and newer only warn about a publication that they can't see, and skip it: its changes would be
 	// missed.
 	errUnpublished = errors.New("the server skips the publication")
@@ -61,7 +61,8 @@ const (
 var hints = []struct{ state, hint string }{
 	{"28", ""}, // pgerr.Fix has the hint, as for any other connection
 	{undefinedDatabase, ""},
-	{insufficientRights, "give the role the attribute REPLICATION, or the provider's role for it (rds_replication, …)"},
+	{insufficientRights, "give weir's role the attribute REPLICATION, or on hosted Postgres grant it the host's role for " +
+		"that (rds_replication, …)"},
 	{limitExceeded, "raise max_replication_slots, or drop slots that nobody reads"},
 	{protocolViolation, "the URL may lead to a pooler: point the replication URL straight at the server"},
 }

@@ -45,7 +45,7 @@ func (s *Stream) acquire(ctx context.Context) (*connection, SlotInfo, error) {
 			if c != nil || err != nil {
 				return c, slot, err
 			}
-			reason = "another process was faster"
+			reason = "another process began to read the WAL first"
 		}
 		if s.Status().Mode != Standby {
 			s.log.Info("replication: standing by", "reason", reason)

@@ -212,7 +212,7 @@ func (r *receiver) finish(ctx context.Context) error {
 	r.wire.writeTimeout = r.config.FlushTimeout
 	var flushed error
 	if store, ok := r.positions.(Flusher); ok {
-		flushed = fetch.Wrap("flush the position store", store.Flush(ctx))
+		flushed = fetch.Wrap("save the WAL position", store.Flush(ctx))
 	}
 	sent := r.sendStatus(time.Now(), false)
 	if sent == nil {

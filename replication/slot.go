@@ -141,7 +141,7 @@ func checkPublication(ctx context.Context, db DB, name string) error {
 	err := db.QueryRow(ctx, publicationSQL, name, pgoutput.Schema).Scan(&complete, &published)
 	repair := "run `weir migrate up`, which repairs it with ALTER PUBLICATION; never drop it"
 	if name != "weir" {
-		repair = "make it like the publication weir with ALTER PUBLICATION; never drop it"
+		repair = "use ALTER PUBLICATION to give it the tables and options of the publication \"weir\"; never drop it"
 	}
 	incomplete := func(format string, args ...any) error {
 		return permanent(fmt.Errorf("%w: %s", errIncomplete, fmt.Sprintf(format, args...)), repair)

@@ -38,7 +38,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	}
 	if err != nil {
 		return risk.Failed("check the network, and kafka.brokers, tls, sasl, "+e.settings.credentials(),
-			"no broker lets weir in: %v", err)
+			"weir can't connect or log in to any broker: %v", err)
 	}
 	var r risk.Report
 	for _, name := range names {
@@ -143,7 +143,8 @@ func (t *topicInfo) judge(r *risk.Report) {
 			t.name)
 	}
 	if strings.EqualFold(t.text("unclean.leader.election.enable"), "true") && t.replicas > 1 {
-		r.Warn(set("unclean.leader.election.enable=false"), "a replica of %s that lacks accepted items may become its leader", t.name)
+		r.Warn(set("unclean.leader.election.enable=false"), "a replica of topic %s that lacks accepted items may become "+
+			"its leader, and those items are then lost", t.name)
 	}
 	policy := t.text("cleanup.policy")
 	if strings.Contains(policy, "compact") {

@@ -46,7 +46,7 @@ func (e *Exporter) open(ctx context.Context, network, address string) (net.Conn,
 		c.Close()
 		if e.settings.TLS == nil && !errors.As(err, new(*tls.CertificateVerificationError)) {
 			// The client would replace a wrapped io.EOF by its own words.
-			err = fmt.Errorf("no TLS: turn it on at the broker, or set tls: false if you trust the network (%v)", err)
+			err = fmt.Errorf("the broker doesn't use TLS: turn it on at the broker, or set tls: false if you trust the network (%v)", err)
 		}
 		return nil, err
 	}

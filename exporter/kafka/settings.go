@@ -100,7 +100,8 @@ func (s *Settings) Validate() error {
 		wrong.Check(topic == "" || topics.MatchString(topic), "topic", "%s is not a topic: use letters, digits, '.', '_' and '-'", topic)
 	}
 	wrong.Certificates(s.CA, s.Certificate)
-	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but there is a certificate: remove tls, or ca and certificate")
+	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but ca or certificate is set: "+
+		"remove tls: false, or remove those settings")
 	s.validateLogin(&wrong)
 	wrong.Check(s.MaxMessage >= 1<<10 && s.MaxMessage <= 100<<20, "max_message", "%d: must be from 1KiB to 100MiB", s.MaxMessage)
 	wrong.Check(s.Batch > 0, "batch", "%d: must be at least 1", s.Batch)

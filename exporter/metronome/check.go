@@ -18,7 +18,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 		return risk.Failed("correct metronome.token", "Metronome refuses the token")
 	case status == http.StatusForbidden:
 		return []exporter.Finding{{
-			Severity: exporter.Warning, What: "the token may not list billable metrics, so weir can't check that the token " +
+			Severity: exporter.Warning, What: "the token isn't allowed to list billable metrics, so weir can't check that the token " +
 				"is valid, or that the metrics match weir's events",
 			Fix: "correct metronome.token, unless it is meant for ingesting only",
 		}}

@@ -151,7 +151,7 @@ func TestCheck(t *testing.T) {
 	}{
 		{serve(t, sandbox.New(sandbox.Config{})), exporter.OK, "accepts the token"},
 		{responds(401, ""), exporter.Error, "refuses the token"},
-		{responds(403, ""), exporter.Warning, "may not list billable metrics"},
+		{responds(403, ""), exporter.Warning, "allowed to list billable metrics"},
 		{responds(404, ""), exporter.Error, "status 404"},
 		{responds(200, "<html>"), exporter.Error, "doesn't respond as"},
 		{"127.0.0.1:1", exporter.Error, "can't be reached"},

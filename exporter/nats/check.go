@@ -27,9 +27,9 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 	case errors.As(err, &unfit):
 		return risk.Failed(unfit.fix, "%v", unfit.what)
 	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return risk.Failed("create it, or correct stream", "there is no stream %v", e.settings.Stream)
+		return risk.Failed("create the stream, or correct nats.stream", "there is no stream %v", e.settings.Stream)
 	case err != nil:
-		return risk.Failed("check servers, the credentials and their permissions",
+		return risk.Failed("check nats.servers, the credentials and their permissions",
 			"the stream can't be reached: %v", err)
 	}
 	var r risk.Report
@@ -41,7 +41,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 		case slices.ContainsFunc(config.Subjects, func(filter string) bool { return matches(filter, subject, true) }):
 			r.Warn("add it to the stream's subjects", "stream %s takes the subject %s only for some tenants", config.Name, subject)
 		default:
-			r.Fail("correct subject, or add it to the stream", "stream %s doesn't take the subject %s", config.Name, subject)
+			r.Fail("correct nats.subject, or add the subject to the stream", "stream %s doesn't take the subject %s", config.Name, subject)
 		}
 	}
 	judge(&r, config)

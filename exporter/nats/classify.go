@@ -38,7 +38,7 @@ var rules = verdict.Table[response]{
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
 	{"the message is larger than the whole stream", is(errNeverFits),
 		exporter.Rejected, exporter.Healthy, machine.Counted, "too_large"},
-	{"the stream's settings could let it store an item twice", func(r *response) bool { return errors.As(r.err, new(*unfitError)) },
+	{"the stream could store an item twice", func(r *response) bool { return errors.As(r.err, new(*unfitError)) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "stream_unfit"},
 	{"the server refuses the credentials", func(r *response) bool { return !r.sent && refused(r) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "unauthorized"},
@@ -59,9 +59,9 @@ var rules = verdict.Table[response]{
 	// The lane's trouble.
 	{"the stream or the server is full", api(10077, 10167, 10002, 10023, 10028, 10047),
 		exporter.Retry, exporter.RateLimited, machine.Waived, "full"},
-	{"the subject belongs to another stream, or the stream is sealed: correct stream or subject", api(10060, 10109),
+	{"the subject belongs to another stream, or the stream is sealed: correct nats.stream or nats.subject", api(10060, 10109),
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "wrong_stream"},
-	{"weir's NATS user may not publish", refused,
+	{"weir's NATS user isn't allowed to publish", refused,
 		exporter.Retry, exporter.Unauthorized, machine.Waived, "unauthorized"},
 
 	// Perhaps stored.

@@ -23,7 +23,7 @@ func (s *Settings) fit(c *jetstream.StreamConfig) error {
 		return nil
 	case c.Duplicates < s.DuplicateWindow:
 		return &unfitError{
-			fmt.Sprintf("stream %s ignores repeated identifiers for %s only", c.Name, units.Duration(c.Duplicates)),
+			fmt.Sprintf("stream %s recognises duplicates for only %s, but the lane may resend for longer", c.Name, units.Duration(c.Duplicates)),
 			fmt.Sprintf("nats stream edit %s --dupe-window %s", sanitize.Argument(c.Name), units.Duration(s.DuplicateWindow)),
 		}
 	case c.Retention != jetstream.LimitsPolicy:

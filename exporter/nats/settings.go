@@ -100,11 +100,12 @@ func (s *Settings) Validate() error {
 		wrong.Check(subject == "" || validSubject(subject), "subject",
 			"%s is not a subject to send to: write words with dots between them, without wildcards; only {tenant_key} and {kind} can be filled in", subject)
 	}
-	wrong.Check(s.User == "" || s.Password.IsSet(), "password", "is missing: user needs it")
+	wrong.Check(s.User == "" || s.Password.IsSet(), "password", "is missing, but user is set: set the user's password")
 	wrong.Check(!s.Credentials.IsSet() || !s.Password.IsSet(), "credentials", "can't be used together with password: keep one of them")
 	wrong.Secret("credentials", s.Credentials, checkCredentials)
 	wrong.Certificates(s.CA, s.Certificate)
-	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but there is a certificate: remove tls, or ca and certificate")
+	wrong.Check(s.TLS == nil || *s.TLS || !s.hasCertificates(), "tls", "is false, but ca or certificate is set: "+
+		"remove tls: false, or remove those settings")
 	wrong.Check(s.Concurrency > 0, "concurrency", "%d: must be at least 1", s.Concurrency)
 	s.messages().Validate(&wrong.Problems)
 	return wrong.Err()

@@ -15,7 +15,7 @@ import (
 // These errors mean that a subject that an item has selected can't be used, and that nothing was stored.
 var (
 	errNotTaken  = errors.New("the stream doesn't take the subject")
-	errForbidden = errors.New("weir may not publish to the subject")
+	errForbidden = errors.New("weir isn't allowed to publish to the subject")
 )
 
 // publishSelected publishes a message whose subject its item has selected.

@@ -35,7 +35,7 @@ func (e *Exporter) Check(ctx context.Context) []exporter.Finding {
 		r.Skip("set management_url", "%s: only the management API shows that", unread)
 	} else if host, err := readHost(ctx, s); err != nil {
 		l.look(&r, s)
-		r.Skip("correct management_url, and give the user the tag management", "%s: %s", unread, err)
+		r.Skip("correct management_url, and give the lane's RabbitMQ user the tag management", "%s: %s", unread, err)
 	} else {
 		major, _, _ := strings.Cut(fmt.Sprint(l.connection.Properties["version"]), ".")
 		n, err := strconv.Atoi(major)

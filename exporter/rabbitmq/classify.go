@@ -21,7 +21,7 @@ var rules = verdict.Table[response]{
 	// No queue has the item.
 	{"the lane doesn't allow the kind", failed(errUnlisted),
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, route.CodeUnlisted},
-	{"larger than max_message_size", func(r *response) bool { return r.refused && tooLarge(r.err) },
+	{"the message is larger than RabbitMQ's max_message_size", func(r *response) bool { return r.refused && tooLarge(r.err) },
 		exporter.Rejected, exporter.Healthy, machine.Counted, "too_large"},
 	{"the user may not use the item's routing key", func(r *response) bool { return r.refused && r.own && forbiddenKey(r.err) },
 		exporter.Quarantined, exporter.Healthy, machine.Counted, codeForbidden},
@@ -31,7 +31,7 @@ var rules = verdict.Table[response]{
 		exporter.Quarantined, exporter.NotCalled, machine.Counted, "order_key_reserved"},
 	{"weir cancelled the attempt before sending", unsent(failed(context.Canceled)),
 		exporter.Retry, exporter.NotCalled, machine.Unsent, "cancelled"},
-	{"memory or disk full", unsent(failed(errBlocked)),
+	{"RabbitMQ's memory or disk is full", unsent(failed(errBlocked)),
 		exporter.Retry, exporter.Unreachable, machine.Unsent, "blocked"},
 	{"user, password, virtual host or permission refused", unsent(closed(amqp.AccessRefused, amqp.NotAllowed)),
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "access_refused"},
@@ -51,9 +51,9 @@ var rules = verdict.Table[response]{
 	// The item may be in some queue.
 	{"weir stopped waiting for the response", failed(context.Canceled),
 		exporter.Retry, exporter.NotCalled, machine.Counted, "cancelled"},
-	{"no confirm in time", failed(context.DeadlineExceeded),
+	{"RabbitMQ didn't confirm the message in time", failed(context.DeadlineExceeded),
 		exporter.Retry, exporter.Unreachable, machine.Counted, "timeout"},
-	{"channel or connection closed without a confirm", func(r *response) bool { return r.err != nil },
+	{"the channel or connection closed before RabbitMQ confirmed the message", func(r *response) bool { return r.err != nil },
 		exporter.Retry, exporter.Unreachable, machine.Counted, "closed"},
 	{"a queue refused the message, perhaps because it is full. Other queues may have stored the message", verdict.Always[response],
 		exporter.Retry, exporter.Unreachable, machine.Counted, codeNack},
@@ -99,7 +99,7 @@ func (s *Settings) outcome(item *machine.Item, r response) exporter.Outcome {
 	case o.Code == route.CodeUnlisted:
 		return route.Unlisted(item)
 	case o.Code == codeForbidden:
-		return route.Hold(item, o.Health, o.Code, "weir's RabbitMQ user may not publish with the item's routing key: "+
+		return route.Hold(item, o.Health, o.Code, "weir's RabbitMQ user isn't allowed to publish with the item's routing key: "+
 			"add the key to the user's topic permissions")
 	case o.Kind == exporter.Quarantined && r.returned:
 		return route.Hold(item, o.Health, o.Code, o.Detail)

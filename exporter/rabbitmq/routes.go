@@ -11,13 +11,13 @@ import (
 	"github.com/weir-relay/weir/internal/base/sorted"
 )
 
-const fixMissing = "declare it, or correct exchange and routing_key"
+const fixMissing = "declare it, or correct the lane's settings exchange and routing_key"
 
 // judge follows each routing key of a lane to its queues, and reports what loses items on the way or there.
 func (h *host) judge(r *risk.Report, s *Settings) {
 	switch x := h.exchanges[s.Exchange]; {
 	case s.Exchange == "" && s.RoutingKey == "":
-		r.Skip("set routing_key or exchange", "whether the lane's queues are durable, or drop messages: "+
+		r.Skip("set the lane's routing_key or exchange", "whether the lane's queues are durable, or drop messages: "+
 			"each item's order_key names its queue")
 		return
 	case s.Exchange == "":
@@ -102,10 +102,12 @@ func (w *walk) divert(x *object) {
 	if policy := w.policies[x.Policy]; other == "" && policy != nil {
 		other, _ = policy.Definition["alternate-exchange"].(string)
 	} else if other == "" && x.Policy != "" {
-		w.r.Skip("give the user the tag policymaker", "whether policy %s gives exchange %s an alternate exchange", x.Policy, x.Name)
+		w.r.Skip("to check this, give the lane's RabbitMQ user the tag policymaker",
+			"whether the policy \"%s\" gives the exchange \"%s\" an alternate exchange. If it does, items that match no "+
+				"binding go there, and count as accepted", x.Policy, x.Name)
 	}
 	if other != "" {
-		w.r.Warn("bind a queue for each key, or make sure that somebody reads the alternate exchange's queues",
+		w.r.Warn("bind a queue for each routing key, or make sure that somebody reads the alternate exchange's queues",
 			"exchange %s may pass %s on to its alternate exchange %s: those items count as accepted", x.Name, w.subject(), other)
 		w.follow(other)
 	}

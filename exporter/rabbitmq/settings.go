@@ -80,7 +80,8 @@ func (s *Settings) Validate() error {
 	wrong.Certificates(s.CA, s.Certificate)
 	exposed := whole && u.Scheme == "amqp" && !setting.Loopback(u.Hostname())
 	expectsTLS := s.Certificate.IsSet() || s.CA.IsSet() && !strings.HasPrefix(s.ManagementURL, "https:")
-	wrong.Check(!exposed || !expectsTLS, "url", "has amqp://, which sends the password unencrypted in spite of the certificate: write amqps://, or remove ca and certificate")
+	wrong.Check(!exposed || !expectsTLS, "url", "has amqp://, which sends the password unencrypted although ca or "+
+		"certificate is set: write amqps://, or remove those settings")
 	wrong.Check(len(s.Exchange) <= maxShort, "exchange", "is longer than %d bytes", maxShort)
 	s.route().Validate(&wrong.Problems, "routing_key")
 	wrong.Check(!slices.ContainsFunc(s.route().Names(), func(key string) bool { return len(key) > maxShort }), "routing_key", "is longer than %d bytes", maxShort)

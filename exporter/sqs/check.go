@@ -46,12 +46,12 @@ func (e *Exporter) checkQueue(ctx context.Context, report *risk.Report, queue st
 	case o.Code == codeMissing:
 		report.Fail("create it, or correct sqs.queue_url or weir's access to the account", "there is no queue %s", queue)
 	case o.Code == codeForbidden:
-		report.Skip("allow sqs:GetQueueAttributes; sending doesn't need it", "weir may not read the settings of the queue %s", queue)
+		report.Skip("allow sqs:GetQueueAttributes; sending doesn't need it", "weir isn't allowed to read the settings of the queue %s", queue)
 	case o.Health == exporter.Unauthorized:
 		e.forget()
-		report.Fail(o.Detail, "SQS doesn't let weir in: %s", sanitize.Detail(r.cause()))
+		report.Fail(o.Detail, "SQS denies weir access: %s", sanitize.Detail(r.cause()))
 	case r.err != nil:
-		report.Fail("check the network, and sqs.queue_url", "SQS doesn't show the queue %s: %s", queue, sanitize.Detail(r.cause()))
+		report.Fail("check the network, and sqs.queue_url", "weir can't read the settings of the queue %s: %s", queue, sanitize.Detail(r.cause()))
 	case keeps == 0:
 		report.Skip("see how long the server keeps messages", "the queue %s shows no retention period", queue)
 	case a.seconds("DelaySeconds") >= keeps:

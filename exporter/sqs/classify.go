@@ -65,7 +65,7 @@ var rules = verdict.Table[response]{
 		"SignatureDoesNotMatch", "InvalidSignature", "IncompleteSignature", "MissingAuthenticationToken", "ExpiredToken", "RequestExpired",
 		"InvalidSecurity", "OptInRequired"),
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "unauthorized"},
-	{"allow sqs:SendMessage", named("AccessDenied", "NotAuthorized"),
+	{"allow sqs:SendMessage for weir's AWS role or user", named("AccessDenied", "NotAuthorized"),
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, codeForbidden},
 	{"enable the queue's KMS key, and allow kms:GenerateDataKey and kms:Decrypt", named("KmsAccessDenied", "KmsDisabled", "KmsInvalidKeyUsage",
 		"KmsInvalidState", "KmsNotFound", "KmsOptInRequired"),

@@ -309,7 +309,7 @@ func TestCheck(t *testing.T) {
 		"short":      {Severity: exporter.Warning, What: "drops messages after 1h"},
 		"redriven":   {Severity: exporter.Warning, What: "sooner than the queue"},
 		"orphan":     {Severity: exporter.Warning, What: "is missing"},
-		"private":    {Severity: exporter.Unchecked, What: "may not read"},
+		"private":    {Severity: exporter.Unchecked, What: "isn't allowed to read"},
 		"late":       {Severity: exporter.Error, What: "before its delay"},
 		"missing":    {Severity: exporter.Error, What: "there is no queue missing"},
 	} {

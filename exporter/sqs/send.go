@@ -93,7 +93,7 @@ func (e *Exporter) send(ctx context.Context, request []*entry) {
 	}
 }
 
-var errUnnamed = errors.New("the response doesn't name the message")
+var errUnnamed = errors.New("SQS's response says nothing about this message")
 
 // call makes a request. It returns the responses for single messages by their ids, and the response for all others.
 func (e *Exporter) call(ctx context.Context, request []*entry) (whole response, each map[string]response) {

@@ -101,5 +101,5 @@ func (e *Exporter) halt() *payload.Problem {
 
 func wrongModeProblem() *payload.Problem {
 	return payload.Problemf("livemode_mismatch", "weir stopped sending, because Stripe answered in another mode (test or "+
-		"live) than the key's: check the lane's key and url, then restart weir")
+		"live) than the API key's: check stripe.key and stripe.url, then restart weir")
 }

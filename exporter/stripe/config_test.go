@@ -76,7 +76,7 @@ func TestValidate(t *testing.T) {
 		{"rate_limit_delay", func(c *Config) { c.RateLimitDelay = -1 }, "rate_limit_delay"},
 		{"meter without a name", meter("", payload.MeterConfig{}), "event_name"},
 		{"brackets", meter("m", payload.MeterConfig{ValueKey: "a[b]"}), "payload key"},
-		{"one key for both", meter("m", payload.MeterConfig{CustomerKey: "value"}), "value_key: is the customer_key too"},
+		{"one key for both", meter("m", payload.MeterConfig{CustomerKey: "value"}), "value_key: is the same as customer_key"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

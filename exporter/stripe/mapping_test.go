@@ -170,7 +170,7 @@ func TestValidateMapping(t *testing.T) {
 		{"format", with(payload.Feature{Meter: "m", Format: "hex"}), `format: "hex"`},
 		{"mode", with(payload.Feature{Meter: "m", Mode: "prod"}), `mode: "prod"`},
 		{"account", with(payload.Feature{Meter: "m", Account: "cus_1"}), `account: "cus_1"`},
-		{"one key for both", with(payload.Feature{Meter: "m", CustomerKey: "value"}), "value_key: is the customer_key too"},
+		{"one key for both", with(payload.Feature{Meter: "m", CustomerKey: "value"}), "value_key: is the same as customer_key"},
 		{"brackets", with(payload.Feature{Meter: "m", CustomerKey: "a[b]"}), "payload key"},
 		{"dimension for the value", with(payload.Feature{Meter: "m", Dimensions: []string{"value"}}), `dimensions: "value"`},
 		{"keys contradict Meters", func(c *Config) {

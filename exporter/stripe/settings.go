@@ -151,7 +151,7 @@ func (s *Settings) Warnings() error {
 		limit = 1000
 	}
 	doubts.Check(!s.Streams() || key == "" || live || s.URL != "" || s.StreamURL != "", "stream",
-		"is on with a test key: Stripe documents the stream for live mode only, although its own CLI uses it in test mode; "+
+		"is on with a test API key: Stripe documents the stream for live mode only, although its own CLI uses it in test mode; "+
 			"weir test stripe shows whether it works with this key")
 	doubts.Check(key == "" || s.URL != "" || s.Rate <= limit, "rate",
 		"%v is more than Stripe allows this key (%v calls a second), so Stripe would refuse some calls", s.Rate, limit)

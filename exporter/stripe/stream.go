@@ -257,7 +257,7 @@ func (e *Exporter) postBatch(ctx context.Context, token string, batch []member) 
 func (s *Stream) noSessionOutcome(a *response) exporter.Outcome {
 	if a.taken {
 		return *pauseLane(payload.Problemf("livemode_mismatch", "Stripe's meter event stream answered in another mode "+
-			"(test or live) than the key's: check the lane's key and url, then restart weir"))
+			"(test or live) than the API key's: check stripe.key and stripe.url, then restart weir"))
 	}
 	o, _ := s.e.classify(a)
 	if o.Health == exporter.Blocked {

@@ -19,7 +19,7 @@ import (
 // Receivers use statuses as they like. So none of these rules rejects an item, and nothing is lost while a receiver is
 // being deployed. Only the statuses of Settings.RejectStatuses do.
 var rules = slices.Concat(verdict.HTTP{
-	{"the receiver's address isn't allowed by the lane's setting networks",
+	{"the receiver's address isn't allowed",
 		func(a *transmit.Response) bool { return !a.Sent && errors.As(a.Err, new(*addressError)) },
 		exporter.Retry, exporter.Unauthorized, machine.Unsent, "address_not_allowed"},
 }, verdict.NoResponse, verdict.HTTP{

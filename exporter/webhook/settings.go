@@ -119,7 +119,8 @@ func (s *Settings) Validate() error {
 	const invisible = "%s: use visible ASCII characters"
 	wrong.Check(valid.Visible(s.Source), "source", invisible, s.Source)
 	wrong.Check(valid.Visible(s.EventType), "event_type", invisible, s.EventType)
-	wrong.Check(s.Format == Standard || s.Source != "", "source", "is missing: source and id together identify an event")
+	wrong.Check(s.Format == Standard || s.Source != "", "source", "is missing: set it, since CloudEvents identifies an event "+
+		"by its source and id")
 	for _, status := range s.rejections() {
 		wrong.Check(errorStatus.MatchString(status), "reject_statuses", "%s is not a status from 400 to 599: write a list such as [400, 422], or [] for none", status)
 	}

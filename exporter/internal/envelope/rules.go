@@ -38,7 +38,7 @@ func (r Rules) check(h Header) *Problem {
 	case h.Is("traceparent"):
 		return Problemf(CodeHeaderReserved, "is set by weir itself: put its value into the item's column traceparent")
 	case matches(h.Name, "weir-*"):
-		return Problemf(CodeHeaderReserved, "is set by weir itself: rename it or leave it out")
+		return Problemf(CodeHeaderReserved, "begins with weir-, which is reserved for weir: rename it or leave it out")
 	case matches(h.Name, r.Reserved...):
 		return Problemf(CodeHeaderReserved, "is reserved in %s lanes: rename it or leave it out", r.Destination)
 	case strings.ContainsAny(h.Value, "\r\n"):

@@ -74,7 +74,8 @@ func (f Feature) Keys(meters map[string]MeterConfig) MeterConfig {
 // Validate checks the mapping. meters are the configured ones.
 func (m Mapping) Validate(meters map[string]MeterConfig) error {
 	var wrong setting.Problems
-	wrong.Check(m.Version != "" || len(m.Features) == 0, "version", "is missing: items that name a feature are checked against it")
+	wrong.Check(m.Version != "" || len(m.Features) == 0, "version", "is missing: set one, such as v1. "+
+		"weir compares it with the mapping_version of each item that names a feature")
 	seen := map[string]MeterConfig{}
 	for name, f := range sorted.Map(m.Features) {
 		wrong.Check(Short(name), "features", "%s is not a feature's name: use 1 to %d printable characters", name, MaxText)
@@ -169,7 +170,8 @@ func (m MeterConfig) problems() (wrong setting.Problems) {
 	const noKey = "%s is not a payload key: use 1 to %d letters, digits, _, - or ."
 	wrong.Check(Key(m.CustomerKey), "customer_key", noKey, m.CustomerKey, MaxText)
 	wrong.Check(Key(m.ValueKey), "value_key", noKey, m.ValueKey, MaxText)
-	wrong.Check(m.CustomerKey != m.ValueKey, "value_key", "is the customer_key too: name the meter's two payload keys")
+	wrong.Check(m.CustomerKey != m.ValueKey, "value_key", "is the same as customer_key: "+
+		"a meter needs separate payload keys for the customer and the value")
 	return wrong
 }
 

@@ -153,7 +153,7 @@ func (f Fields) Verdict() *Problem {
 	if raw := f.Get("original_state"); raw != nil {
 		if word, ok := f.Word("original_state"); !ok || word != Billed {
 			return Problemf("original_ineligible", "the payload's original_state says that the event to correct is %s, "+
-				"not %s, so there is nothing to correct", Clip(raw), Billed)
+				"not %s, so weir doesn't send the correction", Clip(raw), Billed)
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ RETURNING at`
 // NoteRound keeps since when the rounds of some work have failed, whichever relays ran them, and returns that. It is
 // nil after a round that has worked. The row of weir.audits has the kind failing/WORK.
 func NoteRound(ctx context.Context, db fetch.DB, work string, failed bool) (since *time.Time, _ error) {
-	rows := fetch.Rows(ctx, db, "note the round of "+work, failingSQL, work, failed)
+	rows := fetch.Rows(ctx, db, "record whether the latest run has failed, for the job "+work, failingSQL, work, failed)
 	err := rows.Each([]any{&since}, func() error { return nil })
 	return since, err
 }

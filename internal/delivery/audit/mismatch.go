@@ -54,7 +54,7 @@ func compare(ctx context.Context, db fetch.Writer, after int64, limit int, count
 		State    machine.State
 		Items    int64
 	}
-	err = fetch.Rows(ctx, db, "compare outbox and deliveries", compareSQL, after, limit, counts != nil).
+	err = fetch.Rows(ctx, db, "compare weir.outbox with weir.deliveries", compareSQL, after, limit, counts != nil).
 		One(&next, &found.Unstaged, &found.Orphaned, &groups)
 	for _, g := range groups {
 		counts.Add(counts.Name(g.Exporter), g.State, g.Items)

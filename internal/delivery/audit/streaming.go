@@ -16,7 +16,7 @@ func NoteStreaming(ctx context.Context, db fetch.Writer, exporter string) error 
 
 // StreamedWithin reports whether NoteStreaming was called for an exporter within a time.
 func StreamedWithin(ctx context.Context, db fetch.Writer, exporter string, within time.Duration) (bool, error) {
-	return fetch.Value[bool](ctx, db, "read when the stream was used",
+	return fetch.Value[bool](ctx, db, "read when the provider's meter event stream was last used",
 		`SELECT EXISTS (SELECT FROM weir.audits WHERE kind = $1 AND at > now() - $2::interval)`, streamingKind(exporter), within)
 }
 
@@ -31,12 +31,12 @@ func NoteReportsRefused(ctx context.Context, db fetch.Writer, exporter string, n
 // NoteReportsRead ends such a refusal.
 func NoteReportsRead(ctx context.Context, db fetch.Writer, exporter string) error {
 	_, err := db.Exec(ctx, `DELETE FROM weir.audits WHERE kind = $1`, refusedKind+exporter)
-	return fetch.Wrap("record that error reports were read", err)
+	return fetch.Wrap("record that the provider's error reports were read", err)
 }
 
 // ReportsRefused reports whether an exporter has such a refusal.
 func ReportsRefused(ctx context.Context, db fetch.Writer, exporter string) (bool, error) {
-	return fetch.Value[bool](ctx, db, "read whether error reports were refused",
+	return fetch.Value[bool](ctx, db, "read whether the provider has denied access to its error reports",
 		`SELECT EXISTS (SELECT FROM weir.audits WHERE kind = $1)`, refusedKind+exporter)
 }
 

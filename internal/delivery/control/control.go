@@ -46,7 +46,7 @@ func Read(ctx context.Context, db machine.DB) (map[string]Lane, error) {
 	var paused, woken *time.Time
 	var now time.Time
 	var bills bool
-	rows := fetch.Rows(ctx, db, "read the controls of the lanes", readSQL)
+	rows := fetch.Rows(ctx, db, "read which lanes are paused", readSQL)
 	err := rows.Each([]any{&name, &paused, &actor, &reason, &woken, &now, &bills}, func() error {
 		lane := Lane{Bills: bills}
 		if paused != nil {
@@ -100,7 +100,7 @@ SELECT lane, clock_timestamp() FROM unnest($1::text[]) lane GROUP BY lane ORDER 
 // Wake asks all relays to stop waiting for the destinations of some lanes, and to look for due items. It ends no pause.
 func Wake(ctx context.Context, db machine.DB, lanes []string) error {
 	_, err := db.Exec(ctx, wakeSQL, lanes)
-	return fetch.Wrap("wake the lanes", err)
+	return fetch.Wrap("tell the relays to retry waiting items", err)
 }
 
 const recordBillingSQL = `
@@ -117,7 +117,7 @@ func RecordBilling(ctx context.Context, db machine.DB, r home.Relay) error {
 			continue
 		}
 		if _, err := db.Exec(ctx, recordBillingSQL, name); err != nil {
-			return fetch.Wrap("record that a lane bills", err)
+			return fetch.Wrap("record that the lane's items are billed", err)
 		}
 	}
 	return nil

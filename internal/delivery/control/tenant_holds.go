@@ -27,7 +27,7 @@ func (h TenantHold) Covers(r *machine.Record) bool {
 
 // ReadHolds returns the holds of the tenants, or all if none is named.
 func ReadHolds(ctx context.Context, db fetch.Writer, tenants ...string) ([]TenantHold, error) {
-	return fetch.Structs[TenantHold](ctx, db, "read the standing holds", `
+	return fetch.Structs[TenantHold](ctx, db, "read which tenants are on hold", `
 SELECT tenant_key, exporter, since, actor, reason
   FROM weir.holds
  WHERE coalesce(cardinality($1::text[]), 0) = 0 OR tenant_key = ANY ($1)
@@ -50,7 +50,7 @@ INSERT INTO weir.holds (tenant_key, exporter, actor, reason)
 SELECT *, $3, $4 FROM unnest($1::text[], $2::text[])
     ON CONFLICT DO NOTHING`, tenants, lanes, by.Actor, by.Reason)
 	if err != nil {
-		return nil, fetch.Wrap("begin the standing hold", err)
+		return nil, fetch.Wrap("put the tenant on hold", err)
 	}
 	items, err := covered(ctx, db, holds, `d.open AND d.state = 'pending'`)
 	if err != nil {
@@ -64,7 +64,7 @@ func EndHolds(ctx context.Context, db fetch.Writer, holds []TenantHold, by machi
 	tenants, lanes := holdKeys(holds)
 	_, err := db.Exec(ctx, `DELETE FROM weir.holds WHERE (tenant_key, exporter) IN (SELECT * FROM unnest($1::text[], $2::text[]))`, tenants, lanes)
 	if err != nil {
-		return nil, fetch.Wrap("end the standing hold", err)
+		return nil, fetch.Wrap("end the tenant's hold", err)
 	}
 	return ReleaseLeft(ctx, db, holds, by)
 }

@@ -118,7 +118,7 @@ func (l *Lane) Settled(state machine.State, ids []int64, delays map[int64]time.D
 func (l *Lane) WakeSuccessors(ctx context.Context, settled []machine.Item) bool {
 	ids, err := l.config.Store.Successors(ctx, l.config.Claimant(), settled)
 	if err != nil {
-		l.config.Log.Warn("next items in line not found; sweeping for them", "error", err)
+		l.config.Log.Warn("couldn't look up the next items of some ordering keys; searching the table for them instead", "error", err)
 		l.Sweep(SuccessorsUnknown)
 	}
 	for _, id := range ids {

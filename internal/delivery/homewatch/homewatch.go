@@ -183,7 +183,7 @@ func (h *Watch) check(ctx context.Context) error {
 		return err
 	}
 	if found.Unasked != nil {
-		h.log.Warn("reason for the server's new timeline unknown", "error", found.Unasked)
+		h.log.Warn("weir couldn't learn whether Postgres's new timeline comes from a failover or a restore", "error", found.Unasked)
 	}
 	status := Status{Kind: found.Kind, Away: !found.Kind.Goes(), History: found.Server.History.String()}
 	if status.Away {

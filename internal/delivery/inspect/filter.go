@@ -300,7 +300,7 @@ SELECT substring(o.payload ->> 'value' FROM '^-?[0-9.]{1,40}$')
 // Queue counts the items that wait for a person, the most frequent reason first. It reads no other items. If the outbox
 // can't be read, the counts come without values.
 func Queue(ctx context.Context, db machine.DB) ([]Queued, error) {
-	const step = "count the queue"
+	const step = "count the items in the dead-letter queue"
 	found, err := fetch.Structs[Queued](ctx, db, step, fmt.Sprintf(queueSQL, firstValueSQL))
 	if err == nil {
 		return found, nil

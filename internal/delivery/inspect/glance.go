@@ -39,13 +39,13 @@ SELECT clock_timestamp(), current_database()::text,
 
 // ReadGlance reads a Glance in one statement.
 func ReadGlance(ctx context.Context, db machine.DB) (g Glance, err error) {
-	err = fetch.Rows(ctx, db, "count what needs a person", glanceSQL, GlanceLimit+1).
+	err = fetch.Rows(ctx, db, "count the items that wait for your decision", glanceSQL, GlanceLimit+1).
 		One(&g.Now, &g.Database, &g.Attention, &g.Drifts, &g.ReadOnly)
 	return g, err
 }
 
 // CountAttention returns how many items wait for a person, of all exporters.
 func CountAttention(ctx context.Context, db fetch.DB) (n int64, err error) {
-	return fetch.Value[int64](ctx, db, "items that wait for a person",
+	return fetch.Value[int64](ctx, db, "count the items that wait for your decision",
 		`SELECT count(*) FROM weir.deliveries WHERE attention`)
 }

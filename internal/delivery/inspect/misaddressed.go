@@ -35,7 +35,7 @@ SELECT lane, customer, successor, array_agg(tenant ORDER BY tenant), sum(items):
 
 // ReadMisaddressed returns the items that are rejected with a code, by customer and successor, the most first.
 func ReadMisaddressed(ctx context.Context, db machine.DB, code string, limit int) ([]Misaddressed, error) {
-	return fetch.Structs[Misaddressed](ctx, db, "count the queue by customer", misaddressedSQL, code, limit)
+	return fetch.Structs[Misaddressed](ctx, db, "count the dead-letter queue's items by customer", misaddressedSQL, code, limit)
 }
 
 const latestRemovedSQL = `
@@ -44,5 +44,5 @@ SELECT EXISTS (SELECT FROM weir.removals
 
 // RemovedSince reports whether retention may have removed an item that a lane has sent since a time.
 func RemovedSince(ctx context.Context, db machine.DB, lane string, since time.Time) (bool, error) {
-	return fetch.Value[bool](ctx, db, "read what was removed", latestRemovedSQL, lane, since)
+	return fetch.Value[bool](ctx, db, "check whether retention has removed the lane's sent items", latestRemovedSQL, lane, since)
 }

@@ -22,7 +22,7 @@ type Operation struct {
 
 // Operations returns what people did to an item, in the order of time.
 func Operations(ctx context.Context, db machine.DB, id int64) ([]Operation, error) {
-	return fetch.Structs[Operation](ctx, db, "read operations", `
+	return fetch.Structs[Operation](ctx, db, "read the actions that were taken on the item", `
 SELECT at, actor, action, from_state,
        CASE WHEN action = 'replace' AND to_state = 'quarantined' THEN from_state ELSE to_state END, reason, coalesce(act_id, 0)
   FROM weir.operations
@@ -40,7 +40,7 @@ SELECT d.id
 // Risked returns the uncertain items that were recovered with machine.RiskAccepted before. They may have arrived
 // earlier than their first_attempt_at says.
 func Risked(ctx context.Context, db fetch.DB) (map[int64]bool, error) {
-	ids, err := fetch.Values[int64](ctx, db, "read earlier recoveries", riskedSQL)
+	ids, err := fetch.Values[int64](ctx, db, "find uncertain items that weir recover has resent before", riskedSQL)
 	risked := map[int64]bool{}
 	for _, id := range ids {
 		risked[id] = true

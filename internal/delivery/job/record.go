@@ -56,7 +56,7 @@ func (r *Runner) streakAfter(ctx context.Context, j *running, err error) (s stre
 	shared := j.Shared && r.DB != nil
 	query := func(sql string, args ...any) error {
 		j.asked = time.Now()
-		return fetch.Rows(ctx, r.DB, "record the job", sql, args...).
+		return fetch.Rows(ctx, r.DB, "save the result of a background job", sql, args...).
 			Each([]any{&s.Failures, &s.Since, &s.Lasted, &s.Error, &s.Fix}, func() error { return nil })
 	}
 	switch idle := errors.Is(err, ErrNotDue); {

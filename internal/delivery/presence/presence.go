@@ -116,8 +116,8 @@ func (p *Presence) Holds(lane string) (why string, changed <-chan struct{}) {
 	case p.me.Lanes[lane].Aside != "" && p.me.Destinations.Forbids(lane, p.me.Lanes[lane]) != "":
 		why = p.me.Lanes[lane].Aside + ": " + home.MoveAdvice(lane)
 	case p.me.Lanes[lane].Aside != "":
-		why = p.me.Lanes[lane].Aside + ": give both relays the same destination, or stop the other relay, " +
-			"so that this one takes over"
+		why = p.me.Lanes[lane].Aside + ": give both relays the same destination, or stop the relay whose " +
+			"destination is wrong. The remaining relay then sends the items"
 	}
 	return why, p.changed
 }

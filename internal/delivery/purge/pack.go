@@ -52,17 +52,17 @@ func (s Store) Packable(ctx context.Context, lane string, after, upTo int64) ([]
 // PlanPacks notes the items that are to be packed together, by a leader for each: the lowest of their ids.
 func (s Store) PlanPacks(ctx context.Context, ids, leaders []int64) error {
 	_, err := s.DB.Exec(ctx, `SELECT weir.plan_packs($1, $2)`, ids, leaders)
-	return fetch.Wrap("plan packs", err)
+	return fetch.Wrap("prepare to compress (pack) old items", err)
 }
 
 // Pack packs those of some planned items that may still be packed and aren't locked, and returns how many.
 func (s Store) Pack(ctx context.Context, lane string, ids []int64) (int64, error) {
-	return fetch.Value[int64](ctx, s.DB, "pack items", `SELECT weir.pack($1, $2)`, lane, ids)
+	return fetch.Value[int64](ctx, s.DB, "compress (pack) old items", `SELECT weir.pack($1, $2)`, lane, ids)
 }
 
 // SinkIdentities takes a step of the upkeep that packing needs, and reports whether there was one.
 func (s Store) SinkIdentities(ctx context.Context) (bool, error) {
-	return fetch.Value[bool](ctx, s.DB, "sort the identities of packed items", `SELECT weir.sink_identities()`)
+	return fetch.Value[bool](ctx, s.DB, "update the index of compressed (packed) items", `SELECT weir.sink_identities()`)
 }
 
 const foreignKeysSQL = `
@@ -75,8 +75,8 @@ SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
 func (s Store) MayPack(ctx context.Context) error {
 	drops, err := fetch.Values[string](ctx, s.DB, "look for foreign keys", foreignKeysSQL)
 	if err == nil && len(drops) > 0 {
-		return fmt.Errorf("a foreign key refers to weir's items, so weir can't pack them, "+
-			"and each keeps taking 1,000 bytes of disk. To drop the key, run: %s", drops[0])
+		return fmt.Errorf("a foreign key refers to weir's items, so weir can't compress (pack) old ones, "+
+			"and each keeps taking 1,000 bytes of disk. To drop the foreign key, run: %s", drops[0])
 	}
 	return err
 }

@@ -107,7 +107,7 @@ const ahead = `interval '1 hour'`
 // RemovedUntil returns the time up to which a lane may have had usage in accepted items that were removed without a
 // confirmation. It is zero if none were.
 func RemovedUntil(ctx context.Context, db fetch.Writer, lane string) (until time.Time, err error) {
-	return fetch.Value[time.Time](ctx, db, "read what was removed", `
+	return fetch.Value[time.Time](ctx, db, "read up to when retention has removed unconfirmed items", `
 SELECT coalesce(max((unconfirmed ->> $1::text)::timestamptz) + `+ahead+`, $2) FROM weir.removals`, lane, until)
 }
 

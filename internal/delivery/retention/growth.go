@@ -59,7 +59,7 @@ func (in Inspector) checkGrowth(ctx context.Context, cases *problem.Found) error
 	if !slices.ContainsFunc(in.Rules, func(r purge.Retention) bool { return in.Keeping(r.Lane).ByDefault }) {
 		return nil
 	}
-	if busy, err := fetch.Value[bool](ctx, in.DB, "estimate the rate of new items", busySQL, busyItems); err != nil || !busy {
+	if busy, err := fetch.Value[bool](ctx, in.DB, "estimate how fast new items arrive", busySQL, busyItems); err != nil || !busy {
 		return err
 	}
 	inflows, err := ReadInflows(ctx, in.DB, in.Rules)

@@ -58,7 +58,7 @@ func ReadInflows(ctx context.Context, db fetch.DB, rules []purge.Retention, earl
 		lanes = append(lanes, rule.Lane)
 		seconds = append(seconds, rule.Keep.Seconds())
 	}
-	return fetch.Structs[Inflow](ctx, db, "estimate the rate of new items", inflowSQL, lanes, seconds, earlyMeters)
+	return fetch.Structs[Inflow](ctx, db, "estimate how fast new items arrive", inflowSQL, lanes, seconds, earlyMeters)
 }
 
 // EarlyInflow is the items that a meter with an every of under a minute has recently made for a lane.
@@ -81,7 +81,7 @@ SELECT meter, destination ->> 'lane', sum(revision % 1000000), -- a failover add
 
 // ReadEarlyInflows returns the inflows of some meters that make early items, by meter and lane.
 func ReadEarlyInflows(ctx context.Context, db fetch.DB, meters []string) ([]EarlyInflow, error) {
-	rows := fetch.Rows(ctx, db, "estimate the rate of early items", earlyInflowSQL, meters)
+	rows := fetch.Rows(ctx, db, "estimate how many items are sent before their window ends", earlyInflowSQL, meters)
 	return fetch.Fields(rows, func(in *EarlyInflow) []any {
 		return []any{&in.Meter, &in.Lane, &in.Items, &in.Within}
 	})

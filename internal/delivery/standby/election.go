@@ -385,7 +385,7 @@ func (e *Election) send(why string) {
 
 func (e *Election) standBy(sender rival) {
 	if e.become(true) {
-		e.config.Log.Info("another relay sends the lane; standing by", "relay", sender.owner)
+		e.config.Log.Info("another relay sends the lane (see the attribute relay); this one stands by", "relay", sender.owner)
 	}
 }
 

@@ -121,7 +121,7 @@ SELECT NOT EXISTS (SELECT FROM weir.deliveries WHERE id = d.id FOR UPDATE SKIP L
 func (e *RowError) explain(ctx context.Context, db fetch.Writer) error {
 	var locked bool
 	var xmax, triggers string
-	rows := fetch.Rows(ctx, db, "find what keeps an item", obstaclesSQL, e.ID)
+	rows := fetch.Rows(ctx, db, "find the lock or trigger that blocks an item", obstaclesSQL, e.ID)
 	if err := rows.One(&locked, &xmax, &triggers); err != nil {
 		return err
 	}
@@ -175,5 +175,5 @@ SELECT DISTINCT ON (e.item) e.text
 
 // Refused describes some items that Each couldn't change lately, and that haven't changed since.
 func Refused(ctx context.Context, db fetch.Writer) ([]string, error) {
-	return fetch.Values[string](ctx, db, "read refused items", refusedSQL, refusedFor.Seconds(), namedMost)
+	return fetch.Values[string](ctx, db, "read the items that the database refused to change", refusedSQL, refusedFor.Seconds(), namedMost)
 }

@@ -53,7 +53,7 @@ func (l *Lifeline) Lock(ctx context.Context) connect.LifeLock {
 		return 0
 	}
 	// The two URLs may lead to different servers, as during a failover.
-	free, err := fetch.Value[bool](ctx, l.pool, "test the relay's lock",
+	free, err := fetch.Value[bool](ctx, l.pool, "check the lock that shows that this relay is running",
 		`SELECT pg_try_advisory_xact_lock($1::int, $2::int)`, connect.LifeLockClass, int32(l.directLock))
 	if free || err != nil {
 		return 0
