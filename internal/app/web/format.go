@@ -107,21 +107,22 @@ func zonedAs(layout string) func(any) template.HTML {
 	return func(value any) template.HTML { return timeAs(layout)(value) + " " + zoneTag }
 }
 
-// commandTime matches a time of the form units.Time in HTML. A match includes a flag or a quote before the time, and
-// code matches as a whole. Those don't parse as times, so what a reader may copy stays as it is.
-var commandTime = regexp.MustCompile(`(?s)<code>.*?</code>|(--[a-z-]+[ =]|&#3[49];)?\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+// commandTime matches a time of the form units.Time in HTML, with the rest of its word and a flag before it. Code matches
+// as a whole. Only a time that stands alone then parses, so ids, quoted values and commands can still be copied.
+var commandTime = regexp.MustCompile(`(?s)<code>.*?</code>|\x60[^\x60]*\x60|` +
+	`(--[a-z-]+ )?[^\s(<>\x60]*\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ([.,;:)]*[^\s.,;:)<])*`)
 
 // withTimes writes a sentence of the commands' with its times as the pages have them.
 func withTimes(sentence string) template.HTML { return zoneTimes(template.HTMLEscapeString(sentence)) }
 
-// zoneTimes is withTimes for a sentence that is escaped already.
+// zoneTimes is withTimes for a sentence that is escaped already. It keeps the year, which may be what is wrong with a time.
 func zoneTimes(escaped string) template.HTML {
 	return template.HTML(commandTime.ReplaceAllStringFunc(escaped, func(text string) string {
 		at, err := time.Parse(time.RFC3339, text)
 		if err != nil {
 			return text
 		}
-		return string(zonedAs("2 Jan 15:04:05")(at))
+		return string(zonedAs("2 Jan 2006 15:04:05")(at))
 	}))
 }
 

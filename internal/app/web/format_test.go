@@ -27,11 +27,15 @@ func TestFormats(t *testing.T) {
 		{Span(51 * time.Hour), "2d3h"},
 		{string(timeAs("15:04")((*time.Time)(nil))), "—"},
 		{string(withTimes("<b> at 2027-01-01T01:00:00Z")),
-			`&lt;b&gt; at <time datetime="2027-01-01T01:00:00Z">1 Jan 01:00:00</time> <span class="tz">UTC</span>`},
+			`&lt;b&gt; at <time datetime="2027-01-01T01:00:00Z">1 Jan 2027 01:00:00</time> <span class="tz">UTC</span>`},
 		{string(prose("`at 2027-01-01T01:00:00Z` or 2027-01-01T01:00:00Z")), `<code>at 2027-01-01T01:00:00Z</code> or ` +
-			`<time datetime="2027-01-01T01:00:00Z">1 Jan 01:00:00</time> <span class="tz">UTC</span>`},
+			`<time datetime="2027-01-01T01:00:00Z">1 Jan 2027 01:00:00</time> <span class="tz">UTC</span>`},
 		{string(withTimes("add --at 2027-01-01T01:00:00Z")), "add --at 2027-01-01T01:00:00Z"},
 		{string(withTimes(`"2027-01-01T01:00:00Z"`)), "&#34;2027-01-01T01:00:00Z&#34;"},
+		{string(withTimes("run `weir x 2027-01-01T01:00:00Z --yes`")), "run `weir x 2027-01-01T01:00:00Z --yes`"},
+		{string(prose("id/2027-01-01T01:00:00Z, 2027-01-01T01:00:00Z.csv")), "id/2027-01-01T01:00:00Z, 2027-01-01T01:00:00Z.csv"},
+		{string(prose("<code> (2062-01-01T01:00:00Z). `<b>`")), `&lt;code&gt; (<time datetime="2062-01-01T01:00:00Z">` +
+			`1 Jan 2062 01:00:00</time> <span class="tz">UTC</span>). <code>&lt;b&gt;</code>`},
 		{QueryOf([]any{"id", []int64{1, 2}, url.Values{"a": {"&"}}, "none", ""}), "a=%26&id=1&id=2"},
 	} {
 		if c[0] != c[1] {

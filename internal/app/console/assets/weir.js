@@ -29,7 +29,8 @@
       time.title = time.dateTime;
       time.textContent = !local ? utc : utc
         .replace(/\d\d:\d\d/, two(at.getHours()) + ":" + two(at.getMinutes()))
-        .replace(/^\d?\d [A-Z][a-z]+/, at.getDate() + " " + at.toLocaleString("en-US", { month: "short" }));
+        .replace(/^\d?\d [A-Z][a-z]+/, at.getDate() + " " + at.toLocaleString("en-US", { month: "short" }))
+        .replace(/ \d{4} /, ` ${at.getFullYear()} `);
     }
     $$(".tz, [data-act=zone]", within).forEach(e => e.textContent = name);
     $$("[data-l]", within).forEach(e => e.dataset.l = (e.dataset.u ??= e.dataset.l).replace("UTC", name));
