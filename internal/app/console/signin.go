@@ -67,7 +67,8 @@ func (c *Console) signInPage(w http.ResponseWriter, r *http.Request) {
 		c.beginSession(w, r, c.invitation.user, next)
 	default:
 		c.logRefusal(r, "The code in the sign-in address is wrong, or was used before.")
-		c.render(w, r, c.signInView(http.StatusForbidden, signInForm{Title: "This address works only once, and has been used."}))
+		form := signInForm{Title: "This address is wrong, or has been used. It works only once."}
+		c.render(w, r, c.signInView(http.StatusForbidden, form))
 	}
 }
 

@@ -153,7 +153,7 @@ func (e *Event) readWindow(ctx context.Context, r *row) error {
 		e.refuse(fmt.Sprintf("The meter %s bills %s, so one event has no amount to refund. %s", e.Meter, other.bills, other.instead))
 	}
 	var w window
-	err := fetch.Rows(ctx, e.db, "read the event's window", windowSQL, r.Tenant, r.Meter, r.At, r.Dimensions).
+	err := fetch.Rows(ctx, e.db, "read the sum of usage that includes the event", windowSQL, r.Tenant, r.Meter, r.At, r.Dimensions).
 		One(&w.Address, &w.Total, &w.Held, &w.HasItems, &w.GivenUp, &w.Waiting)
 	if err != nil {
 		return err

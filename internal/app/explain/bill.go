@@ -136,7 +136,7 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 			"with --all-items.")
 	}
 	if t.rebuilt {
-		note("weir no longer keeps all hourly totals of this period. The figures come from what it has sent instead.")
+		note("weir has removed some of this period's hourly totals, so the figures come from the items that it has sent.")
 	}
 	if !t.removed.IsZero() {
 		note("weir no longer keeps the items for %s of the usage that it has sent. That amount comes from the hourly totals.",
@@ -170,13 +170,13 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 	}
 	for _, c := range b.line.Causes {
 		if c.Possible || b.line.Status == verdict.NotCompared {
-			note("Possible cause of a difference on the invoice: up to %s %s.", Number(c.Quantity.Abs()), c.Why)
+			note("The invoice may be wrong by up to %s%s.", Number(c.Quantity.Abs()), because(c))
 		} else if isNoted(c) {
-			note("Cause of a difference on the invoice: %s %s%s.", Number(c.Quantity.Abs()), showings[c.Code].verb, c.Why)
+			note("A quantity of %s was %s.", Number(c.Quantity.Abs()), c.Why)
 		}
 	}
 	for _, text := range b.line.Notes {
-		note("Invoice line: %s.", text)
+		note("About this invoice line: %s.", text)
 	}
 	return notes
 }

@@ -65,7 +65,7 @@ func (r *reader) selectItems(ctx context.Context, db machine.DB, d *source, boun
 	}
 	var busyItems int64
 	quiet := selection{skips: true}
-	err := fetch.Rows(ctx, db, "find busy hours", metersSQL+busySQL, d.tenants, d.selected.starts[0], d.selected.ends[0]).
+	err := fetch.Rows(ctx, db, "find the hours with many items", metersSQL+busySQL, d.tenants, d.selected.starts[0], d.selected.ends[0]).
 		One(&busyItems, &quiet.starts, &quiet.ends)
 	if err != nil || busyItems <= cmp.Or(r.config.manyItems, manyItems) {
 		return err

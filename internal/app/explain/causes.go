@@ -1,6 +1,10 @@
 package explain
 
-import "github.com/weir-relay/weir/internal/billing/invoice/verdict"
+import (
+	"strings"
+
+	"github.com/weir-relay/weir/internal/billing/invoice/verdict"
+)
 
 // place is where a bill shows a cause that the comparison of invoices has stored.
 type place int
@@ -19,8 +23,7 @@ const (
 type showing struct {
 	place  place
 	step   Code
-	quoted bool   // the step takes the cause's reason instead of its own
-	verb   string // in a note, it stands between the quantity and the reason
+	quoted bool // the step takes the cause's reason instead of its own
 }
 
 // showings has every verdict.Code. One that only a later release knows becomes a note.
@@ -51,7 +54,7 @@ var showings = map[verdict.Code]showing{
 
 	verdict.Swallowed:   {place: inNote},
 	verdict.AcrossBound: {place: inNote},
-	"billed_twice":      {place: inNote, verb: "is "},
+	"billed_twice":      {place: inNote},
 	"corrected_max":     {place: inNote},
 	"unexplained":       {place: inNote},
 
@@ -72,6 +75,14 @@ func (s *Steps) addCause(c verdict.Cause) {
 	} else {
 		s.add(shown.step, c.Quantity)
 	}
+}
+
+// because returns a cause's reason as it continues a sentence that ends with the quantity.
+func because(c verdict.Cause) string {
+	if strings.HasPrefix(c.Why, "because ") {
+		return ", " + c.Why
+	}
+	return ". That amount was " + c.Why
 }
 
 // isNoted reports whether only a note can show a cause.

@@ -267,7 +267,7 @@ func (x *export) closeUsed() (lines []Event) {
 		default:
 			line.Type = EventsDifference
 			line.Status = "The day's total differs from the sum of its rows by this amount. " +
-				"That can happen when a billing period begins within a window."
+				"That can happen when a billing period begins within a window, the time span that weir adds up."
 		}
 		lines = append(lines, line)
 	}

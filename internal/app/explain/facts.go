@@ -149,7 +149,7 @@ func (w *window) rest() decimal.Decimal { return w.total.Sub(w.emitted).Sub(w.wr
 func (d *source) readWindows(ctx context.Context, db machine.DB, bounds []time.Time) error {
 	d.windows = nil
 	for _, sql := range []string{metersSQL + sumsSQL, seriesSQL} {
-		rows := fetch.Rows(ctx, db, "read windows", sql, ledger.Names(d.tenants), bounds)
+		rows := fetch.Rows(ctx, db, "read the sums of raw usage", sql, ledger.Names(d.tenants), bounds)
 		found, err := fetch.Collect(rows, func(row pgx.CollectableRow) (*window, error) {
 			w := &window{in: d}
 			columns := []any{&w.meter, &w.aggregate, &w.destination, &w.at, &w.dimensions, &w.source, &w.tenant, &w.first, &w.last, &w.rows,

@@ -109,7 +109,7 @@ func (r *reader) findByName(ctx context.Context) error {
 	case len(keys) == 0 || r.Name != r.q.Name:
 		return fmt.Errorf("%w named %q", ErrNotFound, r.Name)
 	case len(keys) > 1:
-		return fmt.Errorf("%w: several tenants are named %q: ask for one of %q", ErrQuery, r.Name, keys)
+		return fmt.Errorf("%w: several tenants are named %q: give one of their keys instead, which are %q", ErrQuery, r.Name, keys)
 	}
 	r.Name = keys[0]
 	return r.find(ctx)

@@ -160,7 +160,7 @@ func TestEachDifferenceToTheLineHasItsName(t *testing.T) {
 func TestWhatIsRemovedIsSaid(t *testing.T) {
 	pgtest.Long(t)
 	for gone, want := range map[string]struct{ bill, note string }{
-		"windows": {"tokens 30 = 30 = 30", "no longer keeps all hourly totals"},
+		"windows": {"tokens 30 = 30 = 30", "removed some of this period's hourly totals"},
 		"items":   {"tokens 30 = 30 = 30", "no longer keeps the items for 30"},
 		"both":    {"tokens 0 = 0 removed+30 = 30", "may have removed items"},
 	} {

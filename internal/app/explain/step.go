@@ -71,7 +71,7 @@ var wordings = []wording{
 	{Free, false, "Free", "this usage isn't sent, unless weir learns of a subscription that pays for it"},
 	{BeforeWeir, false, "Before weir", "weir has only counted this usage; reporting it was another program's job"},
 	{Unsent, false, "Not sent yet", "weir will send this usage by itself; if that takes long, run weir status to see why"},
-	{Held, true, "Held", "weir doesn't send this usage until somebody releases it or removes the cause"},
+	{Held, true, "Held", "weir doesn't send this usage until somebody releases it or removes the cause; see weir queue"},
 	{Quarantined, true, "Quarantined", "weir can't send this usage until an operator fixes the cause; see weir queue"},
 	{Rejected, true, "Refused", "PROVIDER has refused this usage, and an operator has to fix the cause; see weir queue"},
 	{Uncertain, true, "Uncertain", "weir has sent this usage, but doesn't know whether it has arrived; see weir queue"},

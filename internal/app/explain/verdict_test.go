@@ -169,7 +169,7 @@ func TestStoredCausesBecomeStepsOrNotes(t *testing.T) {
 		`{"causes": [{"code": "unexplained", "quantity": "5", "possible": true, "why": "on a line that can't be compared"}]}`)
 	r = w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 10 = 10 not_compared+5 = 15")
-	says(t, r.Bills[0].Notes, "up to 5 on a line that can't be compared.")
+	says(t, r.Bills[0].Notes, "up to 5. That amount was on a line that can't be compared.")
 }
 
 // The line has a part of an item that got no answer, and of those that came when the draft may have taken no more.

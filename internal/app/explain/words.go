@@ -58,15 +58,17 @@ func pairs(dimensions string, hide []string) string {
 func reading(aggregate string) string {
 	switch aggregate {
 	case "last":
-		return "The total is the latest level of the period. Each day shows the level at its end, so the days don't add up."
+		return "The meter bills a level, such as a number of seats. The total is the latest level of the period. " +
+			"Each day shows the level at its end, so the days don't add up."
 	case "time_weighted":
-		return "Each day shows the level multiplied by the time for which it lasted. The days add up to the total."
+		return "Each day shows the amount in use, such as storage, multiplied by the time for which it was in use. " +
+			"The days add up to the total."
 	case "max":
 		return "The total is the highest value of the period. Each day shows by how much weir raised the reported " +
 			"maximum on that day, not the day's own peak. These rises add up to the total."
 	case "unique":
-		return "The total is the number of different things in the period. Each day shows how many new ones weir reported, " +
-			"not how many were active. These add up to the total."
+		return "The total is the number of distinct things, such as users, in the period. Each day shows how many new ones " +
+			"weir reported, not how many were active. These add up to the total."
 	}
 	return "The days add up to the total."
 }
@@ -90,8 +92,8 @@ func (b *Bill) summary() string {
 		said = fmt.Sprintf("%s used. The subscription had ended by %s, and weir knows of no later subscription.",
 			total, units.Time(b.Ended))
 	case !b.Cut.IsZero():
-		said = fmt.Sprintf("%s used. The billing period ended early, at %s, and weir knows of no later period.",
-			total, units.Time(b.Cut))
+		said = fmt.Sprintf("%s used. The last billing period that weir knows of ended early, at %s. Usage after that time "+
+			"may get no invoice, so check at %s whether the subscription continues.", total, units.Time(b.Cut), b.Provider)
 	case b.NoInvoice != "":
 		said = fmt.Sprintf("%s used, and weir expects no invoice. %s", total, b.NoInvoice)
 	case b.Unseen:
@@ -135,7 +137,7 @@ func (b *Bill) allWrittenOff() bool {
 
 // Outcome says what has become of the usage that the line lacks, or "" if it lacks none.
 func (i *Invoice) Outcome() string {
-	waits := "waits for a decision"
+	waits := "waits for a decision (see weir invoices late)"
 	if i.Settling {
 		waits = "is about to be carried over or written off, as your settings allow"
 	}

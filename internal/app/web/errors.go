@@ -46,7 +46,8 @@ func Forbidden(title, format string, args ...any) error {
 // Remedy returns what to do about an error, or "".
 func Remedy(err error) string {
 	if pgerr.Is(err, "57014") || errors.Is(err, context.DeadlineExceeded) {
-		return "The query took too long. Try again, narrow the filter, or raise http.console.query_timeout."
+		return "The query took too long. Try again, or raise the setting http.console.query_timeout. " +
+			"If the page has a filter, you can also narrow that."
 	}
 	return pgerr.Fix(err)
 }

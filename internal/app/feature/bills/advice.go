@@ -43,7 +43,8 @@ func causeAdvice(code verdict.Code) string {
 		return "A negative correction is on no invoice. If the usage that it corrects was billed, refund the amount at the " +
 			"provider, and record that with weir invoices write-off --billed-by-hand."
 	case verdict.Abandoned:
-		return "An abandoned item may have been billed: check whether its replacement was billed too."
+		return "An abandoned item may have been billed. If it was replaced, check whether the replacement was billed too, " +
+			"because the customer has then paid twice."
 	case verdict.Regenerated:
 		return "Some usage is billed twice: it was carried forward to a later invoice, and then its own invoice was " +
 			"regenerated with it. Run weir invoices carry, which takes the carried usage back."

@@ -52,6 +52,8 @@ func printEvent(w kit.Text, e *event.Event) {
 	}
 	if e.NoRefund != "" {
 		w.Say("  The event can't be refunded. %s", event.Plain(e.NoRefund))
+	} else if e.Refundable() && e.Standing == event.Open {
+		w.Say("  To refund it, so that the invoice doesn't charge for it: %s", e.Command())
 	} else if e.Refundable() {
 		w.Say("  To refund it: %s", e.Command())
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-relay/weir/internal/billing/invoice/feeds"
 	"github.com/weir-relay/weir/internal/billing/invoice/scope"
 	"github.com/weir-relay/weir/internal/billing/invoice/store"
+	"github.com/weir-relay/weir/internal/billing/settle"
 	"github.com/weir-relay/weir/internal/billing/unbilled"
 	"github.com/weir-relay/weir/internal/delivery/action"
 )
@@ -37,8 +38,8 @@ func invoicesLateCommand() *kit.Command {
 		Long: `List usage that missed its invoice or is on no invoice, and all other differences that nobody
 has settled, by customer. It shows what the latest comparison has stored, without asking the provider.
 
-An amount is negative if the customer was billed too much. MISSED is the part that the provider
-has accepted, which weir invoices carry can bill. The exit code is 3 if anything needs you.`,
+An amount is negative if the customer was billed too much. MISSED is the part of UNBILLED that
+weir invoices carry can bill on a later invoice. The exit code is 3 if anything needs you.`,
 		Example: "  weir invoices late --customer cus_42 --json",
 		On:      kit.FirstDatabase,
 		Run: func(ctx context.Context, a *kit.App) error {
@@ -68,10 +69,12 @@ has accepted, which weir invoices carry can bill. The exit code is 3 if anything
 				w.Say("%s", advice)
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
-				w.Say("Bill the missed usage on the next invoice with weir invoices carry, or give it up with weir invoices write-off.")
+				w.Say("MISSED is the part that can be carried forward. Bill the missed usage on the next invoice with " +
+					"weir invoices carry, or give it up with weir invoices write-off.")
 			} else {
-				w.Say("None of this can be carried forward to a later invoice now. Look up each invoice with weir explain, " +
-					"and correct the bill by hand if need be. Then close the difference with weir invoices write-off.")
+				w.Say("MISSED is 0, which means that weir can't carry any of this forward to a later invoice. Unless a step " +
+					"above changes that, look up each invoice with weir explain, and correct the bill by hand if need be. " +
+					"Then close the difference with weir invoices write-off.")
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return l.Refund.Currency != "" }) {
 				w.Say("After you have paid a refund, record it with weir invoices write-off --billed-by-hand.")
@@ -104,7 +107,7 @@ func printLate(w kit.Text, lines []LateLine) {
 			why = append(why, waived.String()+" written off")
 		}
 		if l.PolicyNote != "" {
-			why = append(why, "not carried: "+l.PolicyNote)
+			why = append(why, "not carried: "+plainNote(l.PolicyNote))
 		}
 		if l.Refund.Currency != "" {
 			why = append(why, "refund "+l.Refund.String())
@@ -116,6 +119,12 @@ func printLate(w kit.Text, lines []LateLine) {
 			l.Amount, l.Missed, strings.Join(why, "; "))
 	}
 	t.Print()
+}
+
+// plainNote returns a stored policy note for a reader who doesn't know what a remainder is.
+func plainNote(note string) string {
+	return strings.Replace(note, settle.MoreThanARemainder, "relays don't write it off by themselves, because write_off_up_to "+
+		"covers only late usage that is from the period's last day, or is at most a tenth of what the invoice line bills", 1)
 }
 
 func invoicesCarryCommand() *kit.Command {
@@ -204,8 +213,9 @@ func (s *settlement) run(ctx context.Context, a *kit.App) error {
 	}
 	if !slices.ContainsFunc(result.Changes, func(d store.Decision) bool { return d.Refused == "" }) {
 		printDecisions(a.Result(result), result.Changes, s.done)
-		return errors.New("none of this usage can be carried forward now: " +
-			"if the reason above doesn't go away, correct the bill by hand, and use weir invoices write-off")
+		return errors.New("none of this usage can be carried forward now: the column RESULT says why. " +
+			"If that reason is permanent and no other invoice bills the usage, correct the bill by hand. " +
+			"Then record that with weir invoices write-off --billed-by-hand, for the same customer and invoice")
 	}
 	words := action.Selection("unsettled", "invoice lines",
 		"lane", f.Lane, "customer", f.Customer, "invoice", f.Invoice, "meter", f.Meter)

@@ -80,3 +80,6 @@ func (*invoicesPage) Results() []option {
 		{Value: "equal", Label: "equal"},
 	}
 }
+
+// PlainNote words a line's policy note as weir invoices late does.
+func (*invoicesPage) PlainNote(note string) string { return plainNote(note) }

@@ -180,7 +180,8 @@ func (r *reconciliation) print(w kit.Text, settings *config.Config, lanes []admi
 			w.Say("Meter %s can't be compared: %s has no such meter, or doesn't take the sum, count or last value of its events.", meter, provider)
 		}
 		if skipped > 0 {
-			w.Say("Some hours weren't compared, since that takes %s more: raise --max-requests.", units.Plural(skipped, "request"))
+			w.Say("Some hours weren't compared, since that would take %s: raise --max-requests.",
+				units.Plural(skipped, "more request"))
 		}
 		switch {
 		case r.apply:

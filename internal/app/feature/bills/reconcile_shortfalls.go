@@ -105,7 +105,7 @@ func (s *shortfalls) print(a *kit.App, provider string) {
 	}
 	t.PrintBetween("", "\n")
 	if s.More {
-		w.Say("More hours differ: raise --max-requests.")
+		w.Say("More hours differ than are shown. To include them, raise --max-requests.")
 	}
 	switch hours := len(s.billable()); {
 	case hours == 0:

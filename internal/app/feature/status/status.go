@@ -161,8 +161,9 @@ func PrintRelay(w kit.Text, r *admin.RelayReport) {
 	printLanes(w, r.Lanes)
 	for _, l := range r.Lanes {
 		if l.Elsewhere > 0 {
-			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %s of lane %s before a relay here sent them. "+
-				"The relay's log names one of them", units.Plural(l.Elsewhere, "item"), l.Name)
+			w.Say("ANOTHER DATABASE SENDS THE SAME IDENTITIES: the provider already had %s of lane %s before a relay "+
+				"here sent them. So a copy of this database may be sending too. The relay's log names one of the items",
+				units.Plural(l.Elsewhere, "item"), l.Name)
 		}
 		for _, k := range l.Longest {
 			w.Say("%s: requests for %s fail (%s, %d times since %s); its items wait, and the next attempt is at %s", l.Name,

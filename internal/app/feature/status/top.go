@@ -143,7 +143,7 @@ func printTop(w kit.Text, t *admin.Top) {
 	printGaps(w, t.Unverified)
 	w.Say("")
 	if err := t.Err(); err != nil {
-		w.Say("Not read: %s\n", kit.ErrorLine(err))
+		w.Say("Some figures couldn't be read: %s\n", kit.ErrorLine(err))
 	}
 	lanes := w.Table("LANE", "NEW ITEMS/S", "SENT/S", "P50", "P99", "OPEN ITEMS", "LAG", "STANDSTILL")
 	for _, l := range t.Lanes {
@@ -159,7 +159,7 @@ func printTop(w kit.Text, t *admin.Top) {
 		"LAG: time since the oldest unsent event became due.")
 	if t.CountsUsage() && t.Runs() {
 		w.Say("Relays add up %.1f rows of usage a second into items. These times leave out\n"+
-			"the planned wait of raw usage: its meter's every setting, or the rest of its window.", t.UsageRows)
+			"the time for which raw usage waits on purpose, until its meter is due to be sent.", t.UsageRows)
 	}
 	w.Unbilled(t.Usage, mostTenants)
 	printNeeds(w, t.Needs, t.Now)
