@@ -64,7 +64,8 @@ type Verdict struct {
 	With []int
 }
 
-// These end the Why of a verdict that is OnlyAboveLimit, NoRemainder or WasHeld.
+// These end the Why of a verdict that is OnlyAboveLimit, NoRemainder or WasHeld. Stored policy notes are searched for the
+// first two, so their words must stay.
 const (
 	AboveLimit         = "the meter's write_off_up_to is too low for relays to write it off"
 	MoreThanARemainder = "it is more than the late remainder of a bill, so relays don't write it off unasked"

@@ -40,6 +40,7 @@ type Budget struct{ Max, Used int }
 var ErrBudget = errors.New("the maximum number of requests is reached")
 
 // ErrPermission is returned by a Provider, wrapped, if the credentials may not read something. Test with errors.Is.
+// Stored errors are searched for its text, so its words must stay.
 var ErrPermission = errors.New("the key needs the permission")
 
 // ErrChanged means that a line is no longer as it was read, at the provider or in the database. Test with errors.Is.

@@ -33,6 +33,8 @@ const MaxHours = 100
 var ErrUnknown = errors.New("reconcile: the provider doesn't know such usage")
 
 // ErrDenied is returned by Records, wrapped, if the credentials may not read them. Test with errors.Is.
+//
+// Stored errors are searched for its text, so its words must stay.
 var ErrDenied = errors.New("the key may not read the provider's sums")
 
 // Records are the provider's records of usage.

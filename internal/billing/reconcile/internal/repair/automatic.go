@@ -60,10 +60,9 @@ func (r *Repairer) correct(ctx context.Context, f *compare.Comparison) (agrees b
 	return true, nil
 }
 
-// byRelays gives the reason of a correction.
+// byRelays gives the reason of a correction. ledger.CorrectedItemSQL parses it, so its words must stay.
 func byRelays(item int64) machine.Operator {
-	const reason = "the provider already had item %d with another value, from commits that a failover lost, " +
-		"so weir bills the difference"
+	const reason = "the provider had item %d from a history of the database that is lost, and the difference is billed"
 	return machine.Operator{Actor: "weir", Reason: fmt.Sprintf(reason, item)}
 }
 
