@@ -68,7 +68,7 @@ func (in Inspector) checkVerification(ctx context.Context, cases *problem.Found)
 	if len(in.Confirms) == 0 {
 		return nil
 	}
-	all, err := fetch.Structs[arrears](ctx, in.DB, "read what isn't verified", arrearsSQL)
+	all, err := fetch.Structs[arrears](ctx, in.DB, "check whether comparing and confirming have fallen behind", arrearsSQL)
 	if pgerr.Missing(err) { // a relay that doesn't reconcile need not read them
 		return nil
 	}
@@ -90,7 +90,8 @@ func (in Inspector) checkVerification(ctx context.Context, cases *problem.Found)
 		case a.Sums != nil:
 			add(reconcile.SumsBehind, a.Sums,
 				invoicesFix(a.Cause),
-				"no invoices are compared, and relays can't read the provider's hourly sums fast enough. "+
+				"relays have never finished comparing this lane's invoices, so they can confirm sent items only by the "+
+					"provider's hourly sums, and can't read those fast enough. "+
 					"Sent items have been waiting for confirmation",
 				"an event that the provider has dropped may go unnoticed")
 		case a.Proofs != nil:
@@ -115,7 +116,8 @@ func lacksPrivilege(text string) bool { return pgerr.StateIn(text) == "42501" }
 func invoicesFix(cause string) string {
 	switch {
 	case cause == "":
-		return "keep a relay running until it has finished its first comparison of invoices"
+		return "keep a relay running until it has finished its first comparison of invoices. " +
+			"If one has been running all along, look for errors in its log"
 	case strings.Contains(cause, tooFewRequests):
 		return "raise reconcile.read_allowance, the number of read requests that weir may make at the provider. " +
 			"That leaves fewer for your other programs"

@@ -140,7 +140,7 @@ func TestDifferences(t *testing.T) {
 		"price change, classic": {form: classic, then: swap, want: []string{"equal 0/0.the line starts later", "before the line's period ended"}},
 		"price change, whole period": {readings: sandbox.Readings{WholePeriodLines: true}, form: classic, then: swap,
 			want: []string{"differs 0/100 less_at_provider -100.", "before the line's period ended"}},
-		"removed price differs": {then: func(r *rig, sub object) { foreign(r, "5"); swap(r, sub) }, want: []string{"not_compared 105/0 unexplained 5?.weir has 100, but the line is an invoice item", "equal 0/0."}},
+		"removed price differs": {then: func(r *rig, sub object) { foreign(r, "5"); swap(r, sub) }, want: []string{"not_compared 105/0 unexplained 5?.weir recorded 100, but the invoice may rightly differ, since the line is an invoice item", "equal 0/0."}},
 		"trial":                 {readings: sandbox.Readings{EmptyTrialLines: true}, form: "trial_period_days=1", want: []string{"not_compared 0/0.the period is a trial"}},
 		"void":                  {then: func(r *rig, sub object) { r.post(hour, "/v1/subscriptions/"+sub.ID, "pause_collection[behavior]=void") }, want: []string{"not_compared 100/0.the invoice is void"}},
 		"two items": {readings: sandbox.Readings{OldestItemBills: true}, then: func(r *rig, sub object) {

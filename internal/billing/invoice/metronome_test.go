@@ -156,7 +156,7 @@ func TestMetronomeLines(t *testing.T) {
 		{name: "rounded for each group", products: products{{Conversion: hundreds, Rounding: up, PresentationGroup: models}}, want: []string{"equal 300/230."}},
 		{name: "late, and perhaps rounded away", products: products{{Conversion: hundreds, Rounding: up, PresentationGroup: models}}, late: "1", want: []string{"not_compared 300/0.some usage came late"}},
 		{name: "a metric for each model", products: products{{Metric: a}, {Metric: b}}, want: []string{"equal 230/230."}},
-		{name: "a model without a price", products: products{{Metric: b}}, want: []string{"not_compared 100/0.weir has 230, but the line's billable metrics count only"}},
+		{name: "a model without a price", products: products{{Metric: b}}, want: []string{"not_compared 100/0.weir recorded 230, but the invoice may rightly differ, since the line's billable metrics count only"}},
 		{name: "another aggregation", products: products{{Metric: counts}}, want: []string{`not_compared 2/0.the billable metric "n" doesn't take the SUM`}},
 		{name: "a day without a rate", rates: []sandbox.Rate{{From: r.zero.Add(day)}, {From: r.zero.Add(2 * day), Entitled: true}}, products: products{{}},
 			want: []string{"equal 130/130.", "equal 100/100."}},

@@ -124,7 +124,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	r.prepare(working, taken)
 	if r.awaitsPermission(working) {
 		pause := min(repeatRefusedEvery, r.NextRound.Sub(r.now))
-		return Outcome{}, fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, ""))
+		return Outcome{}, fetch.Wrap("release the lease for comparing invoices", taken.End(ctx, pause, ""))
 	}
 	r.Refused = ""
 	r.NextRound = time.Time{}
@@ -146,7 +146,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	}
 	out := Outcome{Ran: true, Carried: r.carried, WrittenOff: r.writtenOff, Free: r.free}
 	if errors.Is(err, errPaused) {
-		endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, 0, ""))
+		endErr := fetch.Wrap("release the lease for comparing invoices", taken.End(ctx, 0, ""))
 		return out, cmp.Or(spendErr, endErr)
 	}
 	out.Problem = cmp.Or(words(err), words(r.problem), r.SweepProblem)
@@ -155,7 +155,7 @@ func (k *Keeper) RunIfDue(ctx context.Context) (Outcome, error) {
 	if err == nil {
 		pause, err = r.saveRefusal(ctx, pause)
 	}
-	endErr := fetch.Wrap("end the turn to compare invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
+	endErr := fetch.Wrap("release the lease for comparing invoices", taken.End(ctx, pause, outcomeSQL, out.Problem))
 	r.tell(ctx, out.Problem)
 	_, _ = audit.NoteRound(ctx, k.DB, "invoices/"+k.Lane, out.Problem != "") // endErr says if the database fails
 	return out, cmp.Or(err, spendErr, confirmErr, endErr)

@@ -18,7 +18,7 @@ func Hurry(ctx context.Context, db scope.DB, lane string) error {
 	if pgerr.Missing(err) { // the role need not allow comparing invoices
 		return nil
 	}
-	return fetch.Wrap("make the comparison of invoices due", err)
+	return fetch.Wrap("schedule the next comparison of invoices", err)
 }
 
 // takeDeletions notes the customers who were lately deleted, and which of them this round searches: those who have new

@@ -52,8 +52,8 @@ func (b wrongBill) problem() problem.Case {
 	}
 	if b.fault == otherDifference && b.note != "" && b.lacks.IsPositive() {
 		fault.fix = "If the customer owes the amount, run `weir invoices carry %[1]s`, which first shows whether the next " +
-			"invoice can bill it, and what it would cost now. Otherwise waive it or bill it by hand, " +
-			"and record that with `weir invoices write-off %[1]s`."
+			"invoice can bill it, and what it would cost now. If weir refuses that, bill it by hand. " +
+			"To record that, or to waive the amount instead, run `weir invoices write-off %[1]s`."
 	}
 	fix := fmt.Sprintf(fault.fix, "--customer "+sanitize.Argument(first)+" --meter "+sanitize.Argument(b.Meter))
 	fix += " " + SettledByHand

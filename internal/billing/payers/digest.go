@@ -77,13 +77,15 @@ func (m *Mirror) changed(ctx context.Context, tx pgx.Tx, said string, d *digests
 	if m.View == follow.CustomersView {
 		glance = glanceAtQuerySQL
 	}
-	same, err := fetch.Value[bool](ctx, tx, "glance at the view", said+fmt.Sprintf(sameSQL, glance), m.lanes, d.Glance)
+	same, err := fetch.Value[bool](ctx, tx, "check the customers' view for changes",
+		said+fmt.Sprintf(sameSQL, glance), m.lanes, d.Glance)
 	if same || err != nil {
 		return differ, err
 	}
 	was := d.Parts
 	d.Parts = map[int]string{}
-	err = fetch.Rows(ctx, tx, "digest the view", said+fmt.Sprintf(digestSQL, glance), m.lanes).One(&d.Parts, &d.Glance)
+	err = fetch.Rows(ctx, tx, "find the changes in the customers' view",
+		said+fmt.Sprintf(digestSQL, glance), m.lanes).One(&d.Parts, &d.Glance)
 	for part := range parts {
 		if was[part] != d.Parts[part] {
 			differ = append(differ, part)

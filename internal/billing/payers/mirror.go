@@ -81,7 +81,7 @@ func takeTurn(ctx context.Context, tx pgx.Tx) error {
 	until := time.Now().Add(500 * time.Millisecond)
 	return wait.Until(ctx, 20*time.Millisecond, func() (bool, error) {
 		const sql = `SELECT pg_try_advisory_xact_lock('weir.customers'::regclass::oid::int, 0)`
-		mine, err := fetch.Value[bool](ctx, tx, "lock the copy", sql)
+		mine, err := fetch.Value[bool](ctx, tx, "lock weir.customers for copying", sql)
 		if err == nil && !mine && time.Now().After(until) {
 			return false, pgerr.Locked("another session holds the advisory lock of weir.customers")
 		}
@@ -223,7 +223,7 @@ func (m *Mirror) copyView(ctx context.Context, last *copied, before int64) error
 		found.Error = pgerr.Text(err)
 	}
 	if pgerr.Is(err, "42501") && m.View != follow.CustomersView {
-		found.Grant, _ = fetch.Value[string](ctx, m.DB, "read the role", // the error alone will do
+		found.Grant, _ = fetch.Value[string](ctx, m.DB, "read the current Postgres role", // the error alone will do
 			`SELECT format('GRANT SELECT ON %s TO %I', $1::text, current_user)`, m.View)
 	}
 	return errors.Join(fetch.Wrap("read "+m.View, err), m.record(ctx, found))

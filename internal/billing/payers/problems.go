@@ -155,20 +155,24 @@ func Forgotten(ctx context.Context, db machine.DB, s periods.State) ([]problem.C
 	return all, nil
 }
 
+const whereCustomersAre = "in the table that usage.customers_query or usage.customers_from reads, or else in weir.customers"
+
 func unnamedProblem(u periods.Unnamed, customer string, now time.Time) problem.Case {
 	if u.Ended == nil {
 		return unnamed.New(
-			"store this customer id with the tenant that it pays for. weir then bills the usage since the subscription began. "+
+			"store this customer id with the tenant that it pays for, "+whereCustomersAre+
+				". weir then bills the usage since the subscription began. "+
 				"If the customer has no tenant, cancel the subscription, or insert the customer into weir.customers with "+
-				"any tenant_key",
+				"a made-up tenant_key that no tenant has",
 			"customer %s has a subscription for %s, but for %s no tenant has been mapped to this customer, "+
 				"so none of its usage is billed",
 			customer, u.Meter, units.Age(now.Sub(u.Since)))
 	}
 	return unnamed.New(
-		"look the customer up at the provider, and store its id with its tenant again. weir then treats the usage during the "+
-			"subscription as owed, and as late usage if its invoice is finalized. If nothing is owed, "+
-			"insert the customer into weir.customers with any tenant_key",
+		"look the customer up at the provider, and store its id with its tenant again, "+whereCustomersAre+
+			". weir then treats the usage during the subscription as owed, "+
+			"and as late usage if its invoice is finalized. If nothing is owed, "+
+			"insert the customer into weir.customers with a made-up tenant_key that no tenant has",
 		"customer %s had a subscription for %s until %s, but weir never saw a tenant mapped to this customer, "+
 			"perhaps because no relay ran at the time. So its usage was treated as free, and isn't billed",
 		customer, u.Meter, units.Time(*u.Ended))

@@ -39,7 +39,7 @@ func WithoutCustomer(ctx context.Context, db machine.DB, lanes []string) ([]prob
 	var all []problem.Case
 	for _, l := range found {
 		p := NoCustomer.New(
-			"store the tenant's customer id. weir then bills its usage since the subscription began. "+
+			"store the tenant's customer id "+whereCustomersAre+". weir then bills its usage since the subscription began. "+
 				"If the tenant is meant to be free, set paying to false",
 			"tenant %q has had paying = true and no customer for %s, so its usage isn't billed",
 			l.Tenant, units.Age(l.Now.Sub(l.Since)))

@@ -21,7 +21,7 @@ VALUES ($1, now(), jsonb_build_object('from', $2::text, 'every', $3::bigint, 'aw
 // tells when none arrive.
 func Await(ctx context.Context, db machine.DB, lane, first string, interval time.Duration) error {
 	_, err := db.Exec(ctx, awaitSQL, kind+lane, first, int64(interval))
-	return fetch.Wrap("note that billing periods are awaited", err)
+	return fetch.Wrap("record that this database waits for billing periods", err)
 }
 
 // Unheard returns for how long the first database has given this one nothing, or 0 if that is as it should be.

@@ -82,7 +82,7 @@ func (r *round) derive(ctx context.Context, db DB, give bool) error {
 	if db == r.DB {
 		r.size = d.size
 	}
-	return fetch.Wrap("derive the tenants' edges", err)
+	return fetch.Wrap("update the tenants' billing periods in weir.edges", err)
 }
 
 // tenantsSQL begins a statement with the tenants that have windows, if a tenant may be its own customer ($2). It steps

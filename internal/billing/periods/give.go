@@ -110,5 +110,5 @@ func (r *round) give(ctx context.Context, d Database, mine State) (followed *tim
 	if err == nil {
 		_, err = d.DB.Exec(ctx, givenSQL, kind+r.Lane, string(state))
 	}
-	return nil, fetch.Wrap("record how far billing periods are learnt", err)
+	return nil, fetch.Wrap("save the progress of reading billing periods", err)
 }

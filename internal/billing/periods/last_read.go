@@ -14,7 +14,7 @@ SELECT coalesce(json_object_agg(substr(kind, length($1) + 1), result), '{}')
 
 // LastStates returns the state of each lane after its last round, however long ago that was.
 func LastStates(ctx context.Context, db fetch.DB) (map[string]State, error) {
-	return fetch.Value[map[string]State](ctx, db, "read how far billing periods are learnt", lastStatesSQL, kind)
+	return fetch.Value[map[string]State](ctx, db, "load the progress of reading billing periods", lastStatesSQL, kind)
 }
 
 // ReadAt returns when all subscriptions, or all their changes, were last read. It is zero if they never were.

@@ -141,7 +141,7 @@ func (l *Learner) RunIfDue(ctx context.Context) (next time.Duration, err error) 
 	if err == nil && r.tellsDeleted && l.OnDeleted != nil {
 		return next, l.OnDeleted(ctx)
 	}
-	return next, fetch.Wrap("record how far billing periods are learnt", err)
+	return next, fetch.Wrap("save the progress of reading billing periods", err)
 }
 
 // learnAndGive does the work of a round, notes its outcome in the state, and returns the time until the next round.
@@ -269,12 +269,13 @@ func (r *round) note(err error, retry time.Duration) time.Duration {
 	switch {
 	case err == nil:
 		if was.Denied != "" || was.Error != "" {
-			r.Logger.Info("billing periods are learnt again", "problem", problem.Codes(Denied, Failing))
+			r.Logger.Info("billing periods can be read from the provider again", "problem", problem.Codes(Denied, Failing))
 		}
 		return r.Interval
 	case errors.Is(err, ErrDenied):
 		if s.Denied = err.Error(); was.Denied == "" {
-			r.Logger.Warn("billing periods aren't learnt", "error", err, "hint", MendDenied, "problem", Denied.Code)
+			r.Logger.Warn("the API key isn't allowed to read billing periods from the provider", "error", err,
+				"hint", MendDenied, "problem", Denied.Code)
 		}
 		return deniedFor * r.Interval
 	}

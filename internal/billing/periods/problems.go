@@ -65,7 +65,8 @@ func (s State) Report(cases *problem.Found) {
 	for _, c := range s.Conflicts {
 		mend := "the customer has two subscription items on this meter, with different billing periods: remove one of them"
 		if c.ByHand {
-			mend = "delete the row with that time from weir.edges, unless the subscription really changes at that time"
+			mend = "somebody has inserted that period's start into the table weir.edges. Unless the subscription really changes " +
+				"then, delete the row that has this tenant in the column `tenant_key`, and that time in the column `at`"
 		}
 		found := cases.Add(Conflicting, mend,
 			"the meter %s will be billed twice for tenant %s within one billing period of subscription %s, "+

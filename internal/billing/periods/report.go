@@ -17,7 +17,7 @@ SELECT result, substr(kind, length($1) + 1), now()
 
 // States returns the state of each lane that has had a round recently.
 func States(ctx context.Context, db machine.DB) ([]State, error) {
-	rows := fetch.Rows(ctx, db, "read how far billing periods are learnt", statesSQL, kind)
+	rows := fetch.Rows(ctx, db, "load the progress of reading billing periods", statesSQL, kind)
 	return fetch.Fields(rows, func(s *State) []any { return []any{s, &s.Lane, &s.Now} })
 }
 
@@ -56,7 +56,8 @@ SELECT DISTINCT ON (1, 2) k.tenant_key, k.meter, p.subscription, e.at, e.learnt 
 
 // conflicts returns the first 20 conflicts.
 func (r *round) conflicts(ctx context.Context, db DB) ([]Conflict, error) {
-	return fetch.Structs[Conflict](ctx, db, "compare edges with subscriptions", conflictsSQL, r.Lane, r.meterIDs())
+	return fetch.Structs[Conflict](ctx, db, "compare weir.edges with the subscriptions' billing periods",
+		conflictsSQL, r.Lane, r.meterIDs())
 }
 
 // meterIDs returns the provider's ids by the meters' names, as JSON.

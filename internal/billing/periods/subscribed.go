@@ -58,7 +58,7 @@ func assumeSubscribed(ctx context.Context, db DB, lane string) error {
 		return tx.QueryRow(ctx, `SELECT clock_timestamp()`).Scan(&d.began)
 	}
 	d.derive = func(tx pgx.Tx, tenants []string) ([]string, error) { return d.noteSubscribed(ctx, tx, "[]", tenants) }
-	return fetch.Wrap("note who pays", d.run(ctx, db))
+	return fetch.Wrap("record which customers have a subscription", d.run(ctx, db))
 }
 
 const unlearntSQL = `

@@ -126,13 +126,14 @@ func (r *Reconciler) Rest(ctx context.Context, f *Comparison, ids []int64) (deci
 func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m missingItems, err error) {
 	if !f.Lacks() && !mayLackCredits(f) || f.Formula == ledger.Last {
 		return m, fmt.Errorf("missing: this hour has the status %s, and its meter the formula %s. "+
-			"Items can be declared missing only if the sums differ, or if weir has counted more events than the provider",
+			"Items can be declared missing only if the sums differ, or if weir has counted more events than the provider, "+
+			"and never with the formula last",
 			f.Status, f.Formula)
 	}
 	// Without the credits, the sum would prove that these items never arrived, and weir would send them again.
 	if n := len(f.Doubts); n > 0 && mayLackCredits(f) {
-		return m, fmt.Errorf("missing: %d uncertain items of this hour may explain why the provider has more than weir: "+
-			"resolve them first, with weir recover", n)
+		return m, fmt.Errorf("missing: the provider has more than weir sent. That may be due to %d uncertain items of this hour, "+
+			"rather than to a missing credit: resolve them first with weir recover, and compare the hour again", n)
 	}
 	total := decimal.Zero
 	m.to = machine.Destination{Exporter: r.lane.Config.Exporter, Mode: f.Mode}
@@ -154,7 +155,7 @@ func (r *Reconciler) missing(ctx context.Context, f *Comparison, ids []int64) (m
 		return m, fmt.Errorf("missing: %w", err)
 	}
 	if len(m.refusals) != len(ids) {
-		return m, fmt.Errorf("missing: found %d of the %d items: name each once", len(m.refusals), len(ids))
+		return m, fmt.Errorf("missing: found only %d of the %d items: check their ids, and name each once", len(m.refusals), len(ids))
 	}
 	if !proof.Same(f.Expected.Sub(total), f.Found) {
 		m.rest = f.Expected.Sub(f.Found).Sub(total)

@@ -171,7 +171,7 @@ func (r *Reconciler) RunIfDue(ctx context.Context) (wait time.Duration, err erro
 	}
 	taken, err := r.lane.RoundTurns(r.lane.Config.DB).Take(bounded, nil)
 	if err != nil {
-		return r.lane.Config.Interval, fetch.Wrap("start a round", err)
+		return r.lane.Config.Interval, fetch.Wrap("start comparing the provider's sums", err)
 	}
 	if taken.Mine {
 		if err = r.round(bounded); err != nil {

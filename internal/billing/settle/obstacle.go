@@ -188,7 +188,8 @@ func (d *Debt) lineObstacles() (all []Obstacle) {
 	if found.InPriceUnits {
 		all = append(all, Obstacle{
 			Name: "in_price_units", Effect: NoCarry, Refuses: true,
-			Why: "the price divides or rounds the usage, so the invoice line doesn't show how much usage is missing",
+			Why: "the price divides or rounds the usage, so the amount is in the price's units (such as packs), and weir " +
+				"can't tell how much usage is missing",
 		})
 	}
 	if found.PriceUnproven && found.Item == NoItem {
@@ -290,7 +291,7 @@ func (d *Debt) roundObstacles() (all []Obstacle) {
 	if found.Unsent {
 		all = append(all, Obstacle{
 			Name: "unsent", Effect: SkipsRound, Quiet: true,
-			Why: "some of its usage is still to be sent",
+			Why: "some of the line's usage is still to be sent",
 		})
 	}
 	if found.BeforeUpgrade {
@@ -348,11 +349,11 @@ var (
 	}
 	outsidePolicy = Obstacle{
 		Name: "outside_policy", Effect: NeedsPerson, Quiet: true,
-		Why: "the meter's settings leave it to a person",
+		Why: "the meter's settings don't let relays carry or write off this difference, so you have to decide",
 	}
 	stuckItems = Obstacle{
 		Name: "stuck_items", Effect: NeedsPerson, Quiet: true,
-		Why: "some of its items wait for a person",
+		Why: "some of the line's items are in the dead-letter queue: resolve them first, as weir queue shows",
 	}
 	creditNotes = Obstacle{
 		Name: "credit_notes", Effect: NeedsPerson,

@@ -100,14 +100,14 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 	}
 	used := func() time.Time { at, _ := usage(); return at }
 	age := k.ageIn(machine.Home{Absent: it.Absent, LostUntil: it.LostUntil})
-	why := "another copy of the database or another job may already have sent this item, and the provider may not recognise a " +
-		"repeat, so sending it could bill it twice"
+	why := "another copy of the database, or another reporting job, may already have sent this item, " +
+		"so sending it could bill it twice"
 	if !age.Old(age.Exposed(it, used), it.ClaimedAt) {
 		if !age.LostRoute(it, used) {
 			return exporter.Outcome{}, false
 		}
-		why = "this item may already have gone to the provider's meter event stream before the database lost commits, " +
-			"so sending it through the regular API could bill it twice"
+		why = "this item may have gone to the meter event stream before the database lost commits, " +
+			"so the regular API could bill it twice"
 	}
 	if _, bills := usage(); !bills { // the exporter refuses it, or it cancels another item
 		return exporter.Outcome{}, false
@@ -126,7 +126,7 @@ func (k *Keeper) Holds(it *machine.Item) (_ exporter.Outcome, held bool) {
 		After:  max(min(oldDelay, k.memory/8), time.Nanosecond),
 		Wait:   machine.Wait{Reason: machine.CodeAwaitingSums},
 		Code:   machine.CodeAwaitingSums,
-		Detail: why,
+		Detail: why + ". Relays check the provider's sums first: act only if weir queue lists it",
 	}, true
 }
 

@@ -114,7 +114,8 @@ func apply(ctx context.Context, db reconcile.DB, from machine.Destination, repor
 			case machine.Accepted:
 				refusals = append(refusals, machine.Refusal{Identity: it.Identity, Code: e.Code, Detail: e.Message})
 			case machine.Confirmed:
-				log.Error("stripe: error report names a confirmed item", "item", it.ID, "event", report.ID)
+				log.Error("stripe: Stripe reports that it has dropped an item that weir had already confirmed",
+					"item", it.ID, "event", report.ID)
 				fallthrough
 			default: // not known to be accepted yet: the failure is recorded until it is
 				failures = append(failures, reportedFailure(lane, report, e, &it.Identity, 1))
@@ -131,7 +132,7 @@ func apply(ctx context.Context, db reconcile.DB, from machine.Destination, repor
 		return Outcome{}, fmt.Errorf("apply report %s: %w", report.ID, err)
 	}
 	if out.First {
-		log.Warn("stripe: accepted events failed", "lane", lane, "event", report.ID,
+		log.Warn("stripe: Stripe has dropped events after accepting them", "lane", lane, "event", report.ID,
 			"meter", report.Meter, "summary", report.Summary, "rejected", out.Rejected, "recorded", out.Reported)
 	}
 	return out, nil

@@ -178,5 +178,5 @@ UPDATE weir.invoice_lines
 // NoteWhoSettles leaves a line to the policy until a day after a deadline, or else to a person, and notes why it waits.
 func NoteWhoSettles(ctx context.Context, db machine.DB, id int64, policy bool, deadline time.Time, why string) error {
 	_, err := db.Exec(ctx, deadlineSQL, id, policy, deadline, why)
-	return fetch.Wrap("note who settles an invoice line", err)
+	return fetch.Wrap("record whether an invoice line needs your decision", err)
 }

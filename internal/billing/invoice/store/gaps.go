@@ -28,7 +28,7 @@ const coveredGapsSQL = emptySQL + `
 // EmptyCoveredGaps empties the unsettled gaps that one line covers, as when a draft was finalized.
 func EmptyCoveredGaps(ctx context.Context, db machine.DB, lane string) error {
 	_, err := db.Exec(ctx, coveredGapsSQL, lane)
-	return fetch.Wrap("note usage that has got its line", err)
+	return fetch.Wrap("record that an invoice now covers unbilled usage", err)
 }
 
 const emptyGapsSQL = emptySQL + `
@@ -39,7 +39,7 @@ const emptyGapsSQL = emptySQL + `
 // retention may have removed, as it may have up to forgotten.
 func EmptyGaps(ctx context.Context, c *scope.Config, customers, parts []string, forgotten time.Time) error {
 	_, err := c.DB.Exec(ctx, emptyGapsSQL, c.Lane, c.Records.Mode(), forgotten, customers, parts)
-	return fetch.Wrap("note usage that has got its line", err)
+	return fetch.Wrap("record that an invoice now covers unbilled usage", err)
 }
 
 const dropGapsSQL = `
@@ -51,5 +51,5 @@ DELETE FROM weir.invoice_lines
 // period covers outlasts the proof.
 func DropGaps(ctx context.Context, db machine.DB, lane string) (bool, error) {
 	dropped, err := db.Exec(ctx, dropGapsSQL, lane)
-	return dropped.RowsAffected() > 0, fetch.Wrap("remove usage that has got its line", err)
+	return dropped.RowsAffected() > 0, fetch.Wrap("unlist usage that an invoice now covers", err)
 }

@@ -39,7 +39,7 @@ func judge(t *Tally, terms func(*feeds.Line) (feeds.Terms, error)) {
 	case equal:
 	case slices.ContainsFunc(causes, func(c Cause) bool { return c.Possible }): // a part of some items explains it
 	case t.Doubt != "":
-		t.Why = fmt.Sprintf("weir has %s, but %s", expected, t.Doubt)
+		t.Why = fmt.Sprintf("weir recorded %s, but the invoice may rightly differ, since %s", expected, t.Doubt)
 		t.inconclusive = true
 	case lacks && len(t.sharedWith) > 0:
 		t.Why = "another line bills the same meter, and may have the rest of the usage"
@@ -141,7 +141,7 @@ func (t *Tally) judgeReplaced() {
 func (r reading) annotate(expected decimal.Decimal) {
 	note := func(format string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(format, args...)) }
 	if r.divided {
-		note("compared after dividing the usage by %d, as the price does", r.DivideBy)
+		note("compared after dividing the usage by %d, as the price does, so both numbers are in packs of that size", r.DivideBy)
 	} else if r.DivideBy > 1 {
 		note("compared before the price divides the usage by %d", r.DivideBy)
 	}

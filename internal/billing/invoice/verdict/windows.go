@@ -75,6 +75,10 @@ func (s *Sheet) MoveSurpluses(found []Finding) {
 	}
 }
 
+// checkBothInvoices has a condition, since relays may yet divide the window or write the amount off.
+const checkBothInvoices = ". If weir status reports this line, check the invoices around that time, correct the bill by hand " +
+	"if needed, and record that with weir invoices write-off"
+
 // DoubtBounds takes back the verdict of equal lines whose windows don't fit their bounds, and adds a note to those that
 // differ. A flagged finding has the amount that was counted across the bound at its time. Any other has the time at
 // which weir began a period within the line's. A finding has a meter only if its window is about to be divided.
@@ -92,13 +96,13 @@ func (s *Sheet) DoubtBounds(found []Finding, ask AskTerms) {
 		why := "weir began a new billing period at " + at.UTC().Format(time.RFC3339) +
 			", in the middle of this line's period, so a peak or unique keys may be billed twice"
 		if f.Flag {
-			why = fmt.Sprintf("weir learnt too late of the billing period's boundary at %s, so %s units may have been used "+
-				"before or after it", at.UTC().Format(time.RFC3339), total)
+			why = fmt.Sprintf("weir learnt too late of the billing period's boundary at %s, so %s units may be on "+
+				"the wrong invoice", at.UTC().Format(time.RFC3339), total)
 		}
 		switch l := f.Line; l.Status {
 		case Equal:
 			if terms, _ := l.terms(ask); !terms.Trial { // the comparison notes the error
-				l.doubt(AcrossBound, total, why)
+				l.doubt(AcrossBound, total, why+checkBothInvoices)
 			}
 		case Differs:
 			l.Notes = append(l.Notes, why)

@@ -203,7 +203,7 @@ func (a *Account) checkMeter(m Meter) []Issue {
 	}
 	if m.Live != (a.config.Mode == payload.Live) {
 		add(Error, "livemode_mismatch", fmt.Sprintf("it has livemode %t, and the key is for mode %s", m.Live, a.config.Mode),
-			"check the URL: this seems not to be Stripe")
+			"check the lane's setting stripe.url, which doesn't seem to point to Stripe")
 	}
 	if has, sent := m.keys(), keys.WithDefaults(); has != sent {
 		add(severity, "meter_keys", fmt.Sprintf("it reads the customer and the value from the payload keys %q and %q, "+

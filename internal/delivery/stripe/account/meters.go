@@ -68,7 +68,7 @@ func (a *Account) Meters(ctx context.Context) ([]Meter, error) {
 			return nil, api.ReadError("read meters", err)
 		}
 		if read++; read > MaxMeters {
-			return nil, fmt.Errorf("stripe: read meters: there are more than %d: check the URL", MaxMeters)
+			return nil, fmt.Errorf("stripe: read meters: there are more than %d: check the lane's setting stripe.url", MaxMeters)
 		}
 		if payload.Short(m.EventName) { // items can't name others
 			meter := newMeter(m)

@@ -41,7 +41,8 @@ func (r *Records) CheckMode(object string, live bool) error {
 	if live == (r.account.Mode() == payload.Live) {
 		return nil
 	}
-	return fmt.Errorf("stripe: %s has livemode %t, and the key is for mode %s: check the URL", object, live, r.Mode())
+	return fmt.Errorf("stripe: %s has livemode %t, but the API key is for %s mode: check the lane's setting stripe.url, "+
+		"which may point to a proxy or a sandbox", object, live, r.Mode())
 }
 
 // QueryTime returns a time for a query.

@@ -91,7 +91,7 @@ func (a Allowance) paceArgs(more ...any) []any {
 func (a Allowance) Pace(ctx context.Context) (perHour float64, err error) {
 	const sql = `
 SELECT coalesce((SELECT least(` + paceSQL + `, ` + leftSQL + `) FROM weir.reconcilers r WHERE exporter = $1), $5)`
-	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.paceArgs()...)
+	return fetch.Value[float64](ctx, a.DB, "read how many requests to the provider are left", sql, a.paceArgs()...)
 }
 
 // roundSQL refills the budget of the rounds, up to an hour's worth, so neither a restart nor another relay starts with
@@ -121,7 +121,7 @@ func (a Allowance) Burst(ctx context.Context) (int, error) {
 
 func (a Allowance) left(ctx context.Context, reserve int) (float64, error) {
 	const sql = `SELECT ` + leftSQL + ` FROM weir.reconcilers r WHERE exporter = $1`
-	return fetch.Value[float64](ctx, a.DB, "read the allowance", sql, a.Lane, a.Floor(), a.Total == 0, reserve)
+	return fetch.Value[float64](ctx, a.DB, "read how many requests to the provider are left", sql, a.Lane, a.Floor(), a.Total == 0, reserve)
 }
 
 // Lender lends an allowance to other readers of the same account.
@@ -139,7 +139,7 @@ func (l Lender) ForPeriods() Lender { return Lender{of: l.of} }
 // Left returns how many requests may be made. Afterwards the lane has a row in weir.reconcilers.
 func (l Lender) Left(ctx context.Context) (int, error) {
 	if err := (joblease.Task{DB: l.of.DB, Column: joblease.Sums, Key: l.of.Lane}).Enrol(ctx); err != nil {
-		return 0, fetch.Wrap("read the allowance", err)
+		return 0, fetch.Wrap("read how many requests to the provider are left", err)
 	}
 	left, err := l.of.left(ctx, l.reserve)
 	return int(left), err

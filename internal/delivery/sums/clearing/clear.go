@@ -59,7 +59,9 @@ func (r *Clearer) clearHours(ctx context.Context, store *machine.Store, age mach
 	if err != nil || !burst.Mine {
 		return done, fetch.Wrap("read the allowance", err)
 	}
-	defer func() { err = errors.Join(err, fetch.Wrap("end the turn", burst.End(ctx, 0, ""))) }()
+	defer func() {
+		err = errors.Join(err, fetch.Wrap("release the lease for checking old items", burst.End(ctx, 0, "")))
+	}()
 	left, err := r.Allowance().Burst(ctx)
 	if err != nil {
 		return done, err

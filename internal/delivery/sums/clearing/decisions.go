@@ -149,7 +149,7 @@ func (c *clearance) postpone(refused stuckrows.RowErrors) {
 	if len(refused) == 0 {
 		return
 	}
-	c.Config.Logger.Error("old items wait", "error", refused, "retrying", true)
+	c.Config.Logger.Error("old items wait, since the database refuses to change their rows", "error", refused, "retrying", true)
 	ids := map[int64]bool{}
 	for _, e := range refused {
 		ids[e.ID] = true

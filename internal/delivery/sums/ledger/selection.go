@@ -127,7 +127,7 @@ var (
    AND d.attention
    AND (d.state = 'uncertain' OR d.state = 'rejected' AND d.first_attempt_at IS NOT NULL)
  ORDER BY d.id`}
-	InDoubt = Selection{name: "items of a lost history", from: laneSQL + ` AND ` + lostcommits.SQL}
+	InDoubt = Selection{name: "items that a failover or restore left in doubt", from: laneSQL + ` AND ` + lostcommits.SQL}
 )
 
 // Awaiting selects the items that were accepted since a time, and wait for confirmation. It uses

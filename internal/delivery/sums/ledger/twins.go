@@ -83,7 +83,7 @@ func (l Ledger) FindTwins(ctx context.Context, siblings []*Sibling, local string
 		counts := cmp.Or(confirmed[s.Like], first)
 		if first != nil && first.Accepted.Before(counts.Accepted) {
 			p := l[slices.IndexFunc(l, func(p Part) bool { return p.Label == first.Database })]
-			lost, err := fetch.Value[bool](ctx, p.DB, "read lost times", lostSinceSQL, first.Accepted)
+			lost, err := fetch.Value[bool](ctx, p.DB, "read when a failover or restore lost commits", lostSinceSQL, first.Accepted)
 			if err != nil {
 				return fanout.Wrap(p.Label, err)
 			}

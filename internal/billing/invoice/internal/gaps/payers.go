@@ -40,7 +40,7 @@ func readPayers(ctx context.Context, c *scope.Config) (Payers, error) {
 		}
 		var tenant string
 		var since *time.Time
-		return fetch.Rows(ctx, d.DB, "read who pays", payersSQL, c.Lane).Each([]any{&tenant, &since}, func() error {
+		return fetch.Rows(ctx, d.DB, "read which tenants are paying", payersSQL, c.Lane).Each([]any{&tenant, &since}, func() error {
 			mu.Lock()
 			defer mu.Unlock()
 			all[[2]string{d.Label, tenant}] = since

@@ -18,7 +18,7 @@ import (
 )
 
 // ErrChanged rolls a confirmation back: a bucket no longer holds what was compared. A later round compares it again.
-var ErrChanged = errors.New("the bucket has changed since it was compared")
+var ErrChanged = errors.New("the hour's items have changed since it was compared")
 
 // ConfirmAll confirms the items of buckets, one portion a transaction. Each database's weir.buckets has only what is
 // confirmed in that database. So after a crash between two portions or databases the total is the same.
@@ -169,7 +169,7 @@ func addToBuckets(ctx context.Context, d *lane.Shard, tx machine.DB, gains ...ga
 		knownValues = append(knownValues, g.Known.Sum.String())
 	}
 	args := keys.Args(d.Config.Exporter, events, values, lastTimes, lastValues, knownEvents, knownValues)
-	unchanged, err := fetch.Value[int](ctx, tx, "add to the bucket", addToBucketsSQL, args...)
+	unchanged, err := fetch.Value[int](ctx, tx, "update the hour's confirmed sum", addToBucketsSQL, args...)
 	if err == nil && unchanged != len(gains) {
 		return ErrChanged
 	}

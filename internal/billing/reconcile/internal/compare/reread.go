@@ -170,7 +170,7 @@ func markNewlyConfirmed(ctx context.Context, d *lane.Shard, buckets map[lane.Key
 	var events int64
 	var sum decimal.Decimal
 	var changedDuringRun bool
-	rows := fetch.Rows(ctx, d.DB, "read buckets again", currentPartsSQL, keys.Args(d.Config.Exporter, d.Now)...)
+	rows := fetch.Rows(ctx, d.DB, "read the hours' confirmed sums again", currentPartsSQL, keys.Args(d.Config.Exporter, d.Now)...)
 	return rows.Each([]any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &events, &sum, &changedDuringRun}, func() error {
 		k.Hour = k.Hour.UTC()
 		b := buckets[k]

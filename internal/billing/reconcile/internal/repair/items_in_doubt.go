@@ -60,5 +60,5 @@ const hasDoubtsSQL = `
 SELECT EXISTS (SELECT FROM weir.deliveries d WHERE d.exporter = $1 AND ` + lostcommits.SQL + `)`
 
 func hasDoubts(ctx context.Context, d *lane.Shard) (bool, error) {
-	return fetch.Value[bool](ctx, d.DB, "look for items of a lost history", hasDoubtsSQL, d.Config.Exporter)
+	return fetch.Value[bool](ctx, d.DB, "look for items that a failover or restore left in doubt", hasDoubtsSQL, d.Config.Exporter)
 }

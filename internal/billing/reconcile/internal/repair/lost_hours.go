@@ -40,7 +40,7 @@ SELECT date_bin('1 hour', greatest(lower(g) - interval '2 hours', now() - interv
  ORDER BY g`
 
 func readLosses(ctx context.Context, d *lane.Shard) ([]loss, error) {
-	return fetch.Structs[loss](ctx, d.DB, "read lost times", lossesSQL, d.Config.Exporter)
+	return fetch.Structs[loss](ctx, d.DB, "read when a failover or restore lost commits", lossesSQL, d.Config.Exporter)
 }
 
 // nextLoss returns a loss whose hours are over and not yet compared, and its database; or nil.
@@ -81,7 +81,7 @@ func seriesAround(ctx context.Context, d *lane.Shard, l *loss) ([][2]string, err
 	found := map[[2]string]bool{}
 	args := []any{d.Config.Exporter, d.Config.Records.Mode(), l.From.Add(-24 * time.Hour), l.To.Add(24 * time.Hour)}
 	var name [2]string
-	rows := fetch.Rows(ctx, d.DB, "read compared series", comparedAroundSQL, args...)
+	rows := fetch.Rows(ctx, d.DB, "list the customers and meters with usage around a failover or restore", comparedAroundSQL, args...)
 	if err := rows.Each([]any{&name[0], &name[1]}, func() error { found[name] = true; return nil }); err != nil {
 		return nil, err
 	}
@@ -148,7 +148,8 @@ func (r *Repairer) CompareLost(ctx context.Context, all *lane.Run, budget int) (
 	if err = r.RoundTurns(d.DB).Enrol(ctx); err == nil {
 		_, err = d.DB.Exec(ctx, progressSQL, r.Config.Exporter, until, l.After)
 	}
-	return made, errors.Join(asking, fetch.Wrap("record what is compared of a lost time", d.Wrap(err)))
+	return made, errors.Join(asking,
+		fetch.Wrap("save the progress of comparing the hours that a failover or restore has affected", d.Wrap(err)))
 }
 
 // HasWork reports whether a database has items in doubt, or a lost time that is to be compared.

@@ -86,7 +86,7 @@ func CompareReporters(ctx context.Context, l *lane.Lane, q compare.Scope, maxReq
 	return report, nil
 }
 
-var errNoRequests = errors.New("no requests are left")
+var errNoRequests = errors.New("the allowed number of requests to the provider is used up")
 
 // compareSeries compares one series, unless that needs more requests than the budget.
 func compareSeries(ctx context.Context, r *lane.Run, h *cutoverSeries, q compare.Scope,

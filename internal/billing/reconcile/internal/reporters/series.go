@@ -162,7 +162,7 @@ func owners(ctx context.Context, all lane.Shards, h *cutoverSeries, from, to int
 		if tenants == nil {
 			return nil
 		}
-		rows := fetch.Rows(ctx, d.DB, "read who bills which hour",
+		rows := fetch.Rows(ctx, d.DB, "read which hours weir bills, and which the old job does",
 			ownersSQL, d.Config.Exporter, tenants, meters, time.Unix(from, 0), time.Unix(to, 0), early)
 		found, err := fetch.Fields(rows, func(o *owned) []any {
 			return []any{&o.at, &o.shadow, &o.billed, &o.used, &o.total}

@@ -274,5 +274,5 @@ func removeFinished(ctx context.Context, d *lane.Shard, entries []int64) error {
 		return nil
 	}
 	_, err := d.DB.Exec(ctx, `DELETE FROM weir.awaiting o WHERE o.id = ANY ($1::bigint[]) AND `+FinishedSQL, entries)
-	return fetch.Wrap("remove finished entries", err)
+	return fetch.Wrap("remove finished items from weir.awaiting", err)
 }

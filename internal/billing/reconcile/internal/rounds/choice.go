@@ -49,7 +49,7 @@ const spareEntries = 1000
 // addWaiting adds the buckets that have waited longest, without their items, and the number of items of each.
 func addWaiting(ctx context.Context, d *lane.Shard, s compare.Scope, removed time.Time, budget int,
 	buckets map[lane.Key]*compare.Bucket, items map[lane.Key]int64) error {
-	rows := fetch.Rows(ctx, d.DB, "read waiting buckets",
+	rows := fetch.Rows(ctx, d.DB, "list the hours that wait to be compared",
 		waitingSQL, d.Config.Exporter, d.WarnedMeters(), s.To, removed, d.Config.Keep.Seconds(),
 		min(budget+spareEntries, d.Config.MaxItems), budget)
 	var k lane.Key

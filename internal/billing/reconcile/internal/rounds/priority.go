@@ -82,7 +82,7 @@ func (r *Round) hurry(ctx context.Context, removed time.Time, candidates map[lan
 		err = r.Each(func(d *lane.Shard) error {
 			var k lane.Key
 			var n int64
-			rows := fetch.Rows(ctx, d.DB, "read waiting buckets", stretchesSQL, r.Config.Exporter, r.WarnedMeters(),
+			rows := fetch.Rows(ctx, d.DB, "list the hours that wait to be compared", stretchesSQL, r.Config.Exporter, r.WarnedMeters(),
 				r.Over(), removed, r.Config.Keep.Seconds(), string(text), min(r.Budget*lane.MaxHours, r.Config.MaxItems))
 			return rows.Each([]any{&k.Mode, &k.Meter, &k.Customer, &k.Hour, &n}, func() error {
 				k.Hour = k.Hour.UTC()
@@ -103,7 +103,7 @@ func (r *Round) drawSample(ctx context.Context, candidates map[lane.Key]*compare
 	d := r.Shards[rand.IntN(len(r.Shards))]
 	for _, b := range candidates {
 		if d.Now.Sub(b.Oldest) > compare.SampleAfter {
-			found, err := fetch.Structs[stretch](ctx, d.DB, "draw a sample",
+			found, err := fetch.Structs[stretch](ctx, d.DB, "choose a sample of hours to compare",
 				sampleSQL, r.Config.Exporter, r.Half(), r.Over(), lane.MaxHours, sampleAmong)
 			return found, d.Wrap(err)
 		}

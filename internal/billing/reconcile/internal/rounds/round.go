@@ -46,7 +46,7 @@ func (r *Round) CompareWaiting(ctx context.Context) error {
 	}
 	return errors.Join(compared, tidied, r.Shards[1:].Each(func(d *lane.Shard) error {
 		_, err := d.DB.Exec(ctx, noteRoundSQL, r.Config.Exporter, r.Config.Owner, r.Config.Interval.Seconds(), float64(max(r.Budget, 0)))
-		return fetch.Wrap("record the round", err)
+		return fetch.Wrap("save the results of comparing the provider's sums", err)
 	}))
 }
 
