@@ -68,7 +68,7 @@ func (t table) viewSQL(ctx context.Context, o Options) (view, at string, err err
 	for _, meter := range o.Unique {
 		named := o.Meters[meter] != "" || len(o.Meters) == 0 && meter == o.Source
 		if named && keyless && !slices.Contains(t.attached, o.Source) {
-			return "", "", fmt.Errorf("the meter %s counts unique keys: name them, as in --map key=user_id", meter)
+			return "", "", fmt.Errorf("the meter %s counts distinct values: name their column, as in --map key=user_id", meter)
 		}
 	}
 	var lines []string

@@ -76,7 +76,7 @@ func (t table) sourceOf(ctx context.Context, meter string) (string, error) {
 		}
 		var counts bool
 		if open {
-			counts, err = fetch.Value[bool](ctx, t.db, "meters of "+source, countedMeterSQL, source, meter)
+			counts, err = fetch.Value[bool](ctx, t.db, "read the meters of "+source, countedMeterSQL, source, meter)
 		} else {
 			counts, err = t.mayShow(ctx, source, meter)
 		}

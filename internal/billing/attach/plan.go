@@ -159,7 +159,7 @@ func With(ctx context.Context, db Queryer, name string, o Options) (*Plan, error
 	} else if mapped || o.TimeZone != "" {
 		p.Steps = append([]string{"-- " + view + " stays as it is. To change the mapping, use CREATE OR REPLACE VIEW."}, p.Steps...)
 	}
-	readers, err := fetch.Values[string](ctx, db, "readers of weir.usage", readersSQL)
+	readers, err := fetch.Values[string](ctx, db, "list the roles that may read weir.usage", readersSQL)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ SELECT t.name, t.isleaf, quote_ident(t.index), t.path, coalesce(p.path, ''),
 
 // indexes returns the steps that make the indexes by which cuts find new rows.
 func (t table) indexes(ctx context.Context) (steps []string, err error) {
-	rows := fetch.Rows(ctx, t.db, "indexes of "+t.name, indexesSQL, t.name)
+	rows := fetch.Rows(ctx, t.db, "read the indexes of "+t.name, indexesSQL, t.name)
 	var on, index, path, parent string
 	var leaf, exists, valid, complete bool
 	var joins []string

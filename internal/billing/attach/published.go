@@ -28,5 +28,5 @@ func (t table) addMark(ctx context.Context, allowPublished bool) (string, error)
 		return "", fmt.Errorf("nothing was changed: %s\nThen repeat this command. If the new column is to be published, add "+
 			"--allow-published. If the publication's consumers accept new columns, that flag is all you need", pg.Message)
 	}
-	return "", fmt.Errorf("publications of %s: %w", t.name, err)
+	return "", fmt.Errorf("check the publications of %s: %w", t.name, err)
 }

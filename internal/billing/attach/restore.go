@@ -29,9 +29,10 @@ func (t table) lookUp(ctx context.Context, source string, o Options) (e existing
 	}
 	switch {
 	case !e.cursor && used && len(o.Meters) > 0:
-		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name", source)
+		return e, fmt.Errorf("weir has already counted usage under the source name %s: choose another name with --name", source)
 	case !e.cursor && used:
-		return e, fmt.Errorf("usage was counted as %s before: choose another name with --name, and keep the meter with --map \"meter='%[1]s'\"", source)
+		return e, fmt.Errorf("weir has already counted usage under the source name %s: choose another name with --name, and "+
+			"keep the meter with --map \"meter='%[1]s'\"", source)
 	case e.cursor && e.view && !named && !slices.Contains(t.attached, source):
 		return e, fmt.Errorf("another table is attached as %s: choose another name with --name", source)
 	case sharer != "" && !o.Since.IsZero():

@@ -30,7 +30,7 @@ type reason struct {
 const (
 	ownerMigrates = "Have the tables' owner run `weir migrate up`."
 	thenMissed    = " That restores the triggers. `weir queue` then shows the usage that they missed, as far as weir can find it."
-	billsSaved    = " weir has saved a copy of each affected row, and then bills those rows."
+	billsSaved    = " weir then bills the affected rows, of which it has saved copies."
 )
 
 // reasons has the advice for each kind, by its code.
@@ -115,9 +115,9 @@ var reasons = map[string]reason{
 		needsRepair: true,
 		general: cause{
 			what: "weir can't work out what is owed",
-			advice: "Compare each tenant's rows with the usage that `weir explain TENANT` shows. If usage is missing and " +
-				"nobody has billed it yet, bill it by hand at the provider, or have the application insert it into " +
-				"weir.usage. Then dismiss this notice.",
+			advice: "Compare each tenant's rows with the usage that `weir explain TENANT` shows. If they differ, and " +
+				"nobody has corrected that yet, either correct the bill by hand at the provider, or have the application " +
+				"insert the difference into weir.usage. Then dismiss this notice.",
 		},
 		causes: map[string]cause{
 			"counter_gap": {what: "the table had no triggers for a time, so weir doesn't know how much its counters rose " +
@@ -145,8 +145,8 @@ var reasons = map[string]reason{
 			"moved_column": {
 				what: "the application seems to have written the quantity to a new column before the meter's `value` read " +
 					"that column",
-				advice: "If so, bill this difference, which charges what the earlier settings missed. If the difference only " +
-					"comes from a new price, dismiss it.",
+				advice: "If the quantity has moved to a new column, bill this difference, which charges what the earlier " +
+					"settings missed. If the difference only comes from a new price, dismiss it.",
 			},
 			"reinserted": {
 				what: "rows were deleted, inserted again with another value or tenant, and billed both times",
@@ -162,23 +162,24 @@ var reasons = map[string]reason{
 			"admitted": {
 				what: "rows that are billed by their duration now match `where` after a change in another table, as when " +
 					"an account leaves the free plan",
-				advice: "If you bill this usage, the rows are charged from the moment at which weir noticed the change. If " +
-					"they should stay free, dismiss it.",
+				advice: "If you bill this usage, the rows are charged from when weir noticed the change, and the time before " +
+					"that stays free. If the rows should stay free from now on too, dismiss it.",
 			},
 		},
 	},
 	beforeUpgrade.Code: {
 		general: cause{
-			what: "older rows differ from what was billed for them. They were written before the upgrade of weir that " +
-				"added the daily comparison",
+			what: "rows that were written before weir was upgraded to compare tables daily differ from what was billed " +
+				"for them",
 			advice: "If somebody has already billed or refunded the difference by hand, dismiss it. Otherwise bill it.",
 		},
 	},
 	resizedRows.Code: {
 		general: cause{
-			what: "rows that are billed by their duration now have a different size than weir is billing, as when a row " +
-				"that their `value` looks up has changed",
-			advice: "If you bill this usage, the new size applies from the moment at which weir noticed it.",
+			what: "rows that are billed by their duration now have a different size (the meter's `value`) than weir is " +
+				"billing, as when a row that `value` looks up has changed",
+			advice: "If you bill this change, the new size is charged from when weir noticed it, and the old size before " +
+				"that. To keep charging the old size, dismiss the change.",
 		},
 	},
 	loadedRows.Code: {
@@ -188,7 +189,7 @@ var reasons = map[string]reason{
 		},
 		causes: map[string]cause{
 			"returned": {
-				what: "new rows have the same key and time as rows that are already billed, but a different tenant",
+				what: "new rows have the same primary key and time as rows that are already billed, but a different tenant",
 				advice: "If you bill this usage, the new tenant is charged too, and the first tenant gets no refund. If the " +
 					"rows were only restored, dismiss it.",
 			},
@@ -291,7 +292,7 @@ var reasons = map[string]reason{
 		general: cause{
 			what: "events have changed, and weir has no record of who was billed how much for them",
 			advice: "The amount assumes that the events were first billed with the current settings, and to their current " +
-				"tenants. Bill it if that is true.",
+				"tenants. Bill it if that is true. Otherwise dismiss it, and correct the bill by hand.",
 		},
 		causes: map[string]cause{
 			"returned": {
@@ -378,7 +379,7 @@ func (b Backlog) Why() string {
 				details = append(details, w.Detail)
 			}
 			if w.Example != "" {
-				example = fmt.Sprintf(" (see row `%s`, unbilled since %s)", w.Example, units.Time(*w.ExampleAt))
+				example = fmt.Sprintf(" (see row `%s`, where weir noticed this at %s)", w.Example, units.Time(*w.ExampleAt))
 			}
 		}
 		what := cmp.Or(r.causes[part.Waiting[0].Cause].what, r.general.what, part.Waiting[0].Cause)
@@ -391,9 +392,9 @@ func (b Backlog) Why() string {
 		return strings.Join(clauses, ", and ") + ", so usage may be unbilled"
 	}
 	if b.Source == "" {
-		return "Usage is unbilled, since " + strings.Join(clauses, ", and ")
+		return "Usage is unbilled, because " + strings.Join(clauses, ", and ")
 	}
-	return "Usage of the table " + b.Source + " is unbilled, since " + strings.Join(clauses, ", and ")
+	return "Usage of the table " + b.Source + " is unbilled, because " + strings.Join(clauses, ", and ")
 }
 
 // Advice says how to repair the causes, or how to decide about them.
@@ -427,14 +428,11 @@ func (b Backlog) Loss() string {
 			fate = "billed"
 		}
 	}
-	if b.Reason == MaxValue {
+	if b.Reason == MaxValue || b.Reason == forgotten {
 		return fmt.Sprintf("gives up %s for good: %s will never be %s", units.Plural(rows, "event"), usage.Words(), fate)
 	}
-	saved := "1 saved row"
-	if rows != 1 {
-		saved = units.Thousands(fmt.Sprint(rows)) + " saved rows"
-	}
-	return fmt.Sprintf("discards %s for good: %s will never be %s", saved, usage.Words(), fate)
+	return fmt.Sprintf("gives up the unbilled usage of %s for good, without changing your table: %s will never be %s",
+		units.Plural(rows, "row"), usage.Words(), fate)
 }
 
 func (b Backlog) fix() string {
@@ -450,7 +448,8 @@ func (b Backlog) fix() string {
 			b.Advice(), command)
 	}
 	if b.Billable() {
-		return fmt.Sprintf("%s `%s` previews the bill. Adding `--dismiss` %s.", b.Advice(), command, b.Loss())
+		return fmt.Sprintf("%s `%s` previews the bill, and bills the usage only after you confirm. Adding `--dismiss` %s.",
+			b.Advice(), command, b.Loss())
 	}
 	return fmt.Sprintf("%s Dismiss this only if nothing more is owed: `%s --dismiss` %s.", b.Advice(), command, b.Loss())
 }

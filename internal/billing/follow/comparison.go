@@ -73,7 +73,7 @@ func (c *Comparer) All(ctx context.Context) error {
 func (c *Comparer) scheduled(ctx context.Context, wanted func(lastPass) bool) error {
 	if time.Since(c.trimmedAt) > day {
 		if err := c.call(ctx, patience, nil, `SELECT weir.trim_comparisons()`); err != nil {
-			return fmt.Errorf("remove old notes: %w", err)
+			return fmt.Errorf("remove old records of the daily table comparison: %w", err)
 		}
 		c.trimmedAt = time.Now()
 	}
@@ -132,8 +132,8 @@ func (c *Comparer) compare(ctx context.Context, last lastPass) error {
 	if answered && ctx.Err() == nil && !pgerr.Is(err, lockNotAvailable, deadlockDetected, serializationFailure, shuttingDown) {
 		failure = refused.Message
 		if refused.Code == queryCanceled {
-			failure = "the comparison timed out, because a subquery in usage.tables lacks an index or " +
-				"usage.comparison.budget is too small"
+			failure = "a query timed out; a subquery in usage.tables may lack an index, or usage.comparison.budget may be " +
+				"too small"
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)

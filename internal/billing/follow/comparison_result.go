@@ -124,7 +124,7 @@ func (c *Comparison) countFree(backlogs []Backlog) {
 // obstacles explains the results of weir.comparison_obstacle.
 var obstacles = map[string]string{
 	"counters":    "its rows are counters, which don't show when they rose or by how much",
-	"aggregate":   "only sum and count meters, and tables with the setting until, can be compared",
+	"aggregate":   "only sum and count meters, and rows that are billed by their duration, can be compared",
 	"no_key":      "the table has no primary key",
 	"shared_rows": "the table has a child by inheritance, or has become a partition",
 	"unrecorded":  "the table isn't set up until you run weir migrate up",
@@ -190,7 +190,7 @@ func (c Comparison) Omitted() string {
 		all = append(all, units.Plural(r.FailedRows, "row")+" for which the settings' SQL fails")
 	}
 	if r.LookedUp && c.HasUntil {
-		all = append(all, "rows that stopped matching the setting where because another table changed")
+		all = append(all, "rows that stopped matching the table's filter (the setting \"where\") because another table changed")
 	} else if r.LookedUp {
 		all = append(all, "differences that a changed price or plan could explain")
 	}
@@ -204,9 +204,9 @@ func (c Comparison) Omitted() string {
 // Summary says what was compared, with what result, and what wasn't.
 func (c Comparison) Summary() string {
 	if !c.Compared() {
-		return fmt.Sprintf("%s isn't compared with its usage of %s, since %s", c.Table, c.Meter, c.whyNotCompared())
+		return fmt.Sprintf("%s isn't compared with its recorded usage of %s, because %s", c.Table, c.Meter, c.whyNotCompared())
 	}
-	return fmt.Sprintf("%s, compared with its usage of %s at %s, %s. Not compared: %s",
+	return fmt.Sprintf("%s and its recorded usage of %s were compared at %s. Result: %s. Not compared: %s",
 		c.Table, c.Meter, units.Time(*c.ComparedAt), c.Verdict(), c.Omitted())
 }
 
@@ -252,12 +252,12 @@ func (c Comparison) findings() (all []problem.Case) {
 	if c.Result != nil && c.Result.Stopped != nil {
 		rows := c.Result.Stopped
 		p := stoppedRows.New(
-			"if the quantity is in another column or under another key now, correct "+value+" and run `weir migrate up`. "+
+			"if the quantity is in another column or under another JSON key now, correct "+value+" and run `weir migrate up`. "+
 				"weir then asks you whether to bill the rows that aren't older than usage.keep. If the rows are meant to "+
 				"have no quantity, run `weir usage settle "+
 				"--table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. If you fix the application instead, "+
 				"this warning ends within a day",
-			"new rows of %s bill nothing for `%s`: the meter's value is NULL or 0 in %s since %s, such as `%s`",
+			"new rows of %s bill nothing for `%s`: the meter's value is NULL or 0 in %s since %s, such as the row `%s`",
 			c.Table, c.Meter, units.Plural(rows.Rows, "row"), units.Time(rows.Since), rows.Key)
 		p.Since = &rows.Since
 		all = append(all, p)
@@ -272,9 +272,11 @@ func (c Comparison) findings() (all []problem.Case) {
 	}
 	if c.TakenBack != "" {
 		all = append(all, takenBack.New(
-			"`weir usage repeats` lists the rows. If they were new usage after all, `weir usage rebill` bills them again",
-			"billed rows of %s were inserted again, as when they are moved or restored. So that they aren't billed twice, "+
-				"weir has taken back %s of `%s` in the last week",
+			"no action is needed if the rows are copies. `weir usage repeats` lists them. If they were new usage after all, "+
+				"`weir usage rebill` bills them again",
+			"billed rows of %s were inserted again with the same primary key and time, as when they are moved or restored, "+
+				"and so were counted twice. In the last week, weir has taken back %s of `%s`, by subtracting the duplicates "+
+				"from the usage that it bills",
 			c.Table, c.TakenBack, c.Meter))
 	}
 	return all
@@ -300,7 +302,7 @@ func (c Comparison) shortfalls() []problem.Case {
 			"again now"
 	case c.Result != nil && c.Result.OverBudget:
 		why = "the comparison ran out of time after " + units.Plural(c.Result.Rows, "recent row")
-		fix = "raise usage.comparison.budget, or add an index on the rows' time"
+		fix = "raise usage.comparison.budget, or add an index on the table's time column (the setting `at`)"
 	default:
 		return nil
 	}

@@ -54,7 +54,7 @@ func (all *Faults) add(f fault) {
 			triggers, f.Detail))
 	case "altered":
 		all.Problems = append(all.Problems, misread.New(MigrateUp,
-			"%s were created before the type or the generating expression of %s changed, so bills may be wrong",
+			"%s were created before a column's type or generating expression changed (%s), so bills may be wrong",
 			triggers, f.Detail))
 	case "inherited", "partition", "not_a_table", "replicated":
 		all.Problems = append(all.Problems, unseenWrites(f))
@@ -62,7 +62,7 @@ func (all *Faults) add(f fault) {
 		all.Problems = append(all.Problems, unfollowed(f))
 	case "owner":
 		all.Warnings = append(all.Warnings, Warning{
-			Text: triggers + " run as " + f.Role + ", and writes will fail if that role loses its rights",
+			Text: triggers + " run as " + f.Role + ", and writes to the table will fail if that role loses its privileges",
 			Fix:  MigrateUp + ", which makes the triggers run as " + f.Detail,
 		})
 	case "superuser":
@@ -104,7 +104,7 @@ func unseenWrites(f fault) problem.Case {
 			". Don't rename the entry: weir recognises the rows that it has billed by that name"
 	case "replicated":
 		why = "logical replication writes to " + f.Detail
-		fix = "follow the table on the publisher instead, or take it out of the subscription"
+		fix = "follow the table on the publisher instead, or stop replicating it to this database"
 	default:
 		why = "these are views, foreign or distributed tables: " + f.Detail
 		fix = "keep the billed rows in ordinary tables, or have the application insert their usage into weir.usage"

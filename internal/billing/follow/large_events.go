@@ -97,13 +97,14 @@ func (b Backlog) largeEventsProblem() problem.Case {
 	}
 	largest := b.Events[0]
 	text := "An event exceeds its meter's max_value, and isn't billed until you decide: " + largest.words() + "."
-	fix := fmt.Sprintf("%s `%s --id %d` previews the bill, and adding `--dismiss` gives the event up.",
+	fix := fmt.Sprintf("%s `%s --id %d` previews the bill, and bills the event only after you confirm. Adding `--dismiss` "+
+		"gives the event up.",
 		b.Advice(), b.settleCommand(), largest.ID)
 	if count > 1 {
 		text = fmt.Sprintf("%s exceed their meter's max_value, and aren't billed until you decide. That is %s. The largest is %s.",
 			units.Plural(count, "event"), b.Usage().Whose(), largest.words())
-		fix = fmt.Sprintf("%s `%s` lists the events and previews their bill. Add `--id ID` to select one event, and "+
-			"`--dismiss` to give the selected events up.",
+		fix = fmt.Sprintf("%s `%s` lists the events and previews their bill, and bills them only after you confirm. Add "+
+			"`--id ID` to select one event, and `--dismiss` to give the selected events up.",
 			b.Advice(), b.settleCommand())
 	}
 	if b.Corrected != "" {

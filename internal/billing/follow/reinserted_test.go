@@ -211,7 +211,7 @@ func TestOrdinaryTablesAreNeverAsked(t *testing.T) {
 func TestNewCounterNeedsAKeyOrTheSetting(t *testing.T) {
 	a := newApp(t, noKey+moments)
 	a.set(dailyCounters)
-	if _, err := a.settings.Apply(t.Context(), a.owner, true, time.Second); err == nil || !strings.Contains(err.Error(), "set reinserted") {
+	if _, err := a.settings.Apply(t.Context(), a.owner, true, time.Second); err == nil || !strings.Contains(err.Error(), "reinserted: replaces") {
 		t.Fatal(err)
 	}
 	a.follow("reinserted: replaces, " + dailyCounters)

@@ -109,7 +109,8 @@ func (s Settings) Validate() error {
 	fed := map[[3]string]bool{}
 	for name, t := range sorted.Map(s.Tables) {
 		at := setting.Path("tables." + name)
-		wrong.Check(word.MatchString(name), at, "use a name of up to 50 small letters, digits and _, and set table")
+		wrong.Check(word.MatchString(name), at, "use a name of up to 50 small letters, digits and _, and put the table's "+
+			"real name into the setting table")
 		wrong.Check(t.Table == "" || qualified.MatchString(t.Table), at+".table", "write it as in public.requests")
 		wrong.Check(t.Tenant != "", at+".tenant", "is missing: name the column that says whose row it is")
 		wrong.Check((t.At == "") == t.counters(), at+".at", "set it if the rows are events, and leave it out if they are "+
@@ -129,18 +130,20 @@ func (s Settings) Validate() error {
 			aggregate := s.Meters[meter].Aggregate
 			keyed := aggregate == "unique" || aggregate == "time_weighted" && t.Until == ""
 			feed := [3]string{t.Relation(name), t.Where, meter}
-			wrong.Check(!fed[feed], at, "another entry bills it from the same rows: keep one of them")
+			wrong.Check(!fed[feed], at, "another entry of usage.tables bills this meter from the same rows: keep only one "+
+				"of the two")
 			fed[feed] = true
 			wrong.Check(aggregate != "", at, "isn't in usage.meters: add it there")
-			wrong.Check(aggregate != "unique" || m.Key != "", at+".key", "is missing: name what the meter counts")
+			wrong.Check(aggregate != "unique" || m.Key != "", at+".key", "is missing: name the column whose distinct values "+
+				"the meter counts, such as user_id")
 			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique meters, and for time_weighted meters of a table "+
-				"without until: remove it")
-			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has until, so this meter needs the "+
-				"aggregate time_weighted")
+				"without the setting until: remove it")
+			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has the setting until, so this meter "+
+				"needs the aggregate time_weighted")
 			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
-				"a row with until runs until its end: remove the meter's expire_after")
+				"the table has the setting until, which says when each row ends: remove the meter's expire_after")
 			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,
-				"the table's rows are counters, so this meter needs the aggregate sum, and can't have since")
+				"the table's rows are counters, so this meter needs the aggregate sum, and can't have the setting since")
 		}
 	}
 	return wrong.Err()

@@ -18,7 +18,7 @@ func (u *Upkeep) Once(ctx context.Context) error { return u.review(ctx, 99) }
 
 // Awaited reports whether a flush waits for a change that Run deals with.
 func (u *Upkeep) Awaited(ctx context.Context) (bool, error) {
-	return fetch.Value[bool](ctx, u.DB, "look for changes that a flush waits for",
+	return fetch.Value[bool](ctx, u.DB, "look for changed rows that a flush of usage is waiting for",
 		`SELECT EXISTS (SELECT FROM weir.waiting_changes('relay', all_tenants => false))`)
 }
 

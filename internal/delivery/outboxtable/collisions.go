@@ -26,7 +26,7 @@ func (s Settings) Collisions(ctx context.Context, db fetch.DB, label string, lab
 	if len(labels) < 2 || len(s.Tables()) == 0 {
 		return nil, nil
 	}
-	names, err := fetch.Values[string](ctx, db, "compare references", sharedReferencesSQL, label, labels)
+	names, err := fetch.Values[string](ctx, db, "compare the databases' subject_ref prefixes", sharedReferencesSQL, label, labels)
 	var all []Warning
 	for _, name := range names {
 		all = append(all, Warning{

@@ -177,7 +177,7 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 	}
 	if facts.UnwatchedSequence != "" && e.Key == "" {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("weir lacks the privilege to read the sequence %s. If that is restarted, weir may not notice "+
+			Text: fmt.Sprintf("weir lacks the privilege to read the sequence %s. If the sequence is restarted, weir may not notice "+
 				"that new rows get the identifiers of old ones", facts.UnwatchedSequence),
 			Fix: fmt.Sprintf("GRANT SELECT ON SEQUENCE %s TO %s, and run weir migrate up", facts.UnwatchedSequence, pgx.Identifier{facts.Mover}.Sanitize()),
 		})
@@ -186,7 +186,7 @@ func (e Entry) warnings(facts tableFacts) []Warning {
 	all = append(all, e.triggerWarnings(facts.triggerFacts)...)
 	for _, mark := range facts.Marks {
 		all = append(all, Warning{
-			Text: fmt.Sprintf("the subscription %s reads %s too, so each row becomes an item twice", mark, e.Table),
+			Text: fmt.Sprintf("the table subscription %s reads %s too, so each row becomes an item twice", mark, e.Table),
 			Fix:  "end that subscription, as docs/relay/tables.md shows, and mark the rows that it has sent",
 		})
 	}

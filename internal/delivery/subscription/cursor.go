@@ -20,8 +20,9 @@ type position struct {
 }
 
 var (
-	errUnknown = errors.New("the database doesn't have this subscription: create its view and call weir.subscribe(), as " +
-		"docs/relay/tables.md shows")
+	errUnknown = errors.New("this table subscription isn't set up in the database, so no row is sent: create its view and " +
+		"call weir.subscribe(), as docs/relay/tables.md shows. That page also links to a recipe for sending the rows that " +
+		"were written before the call")
 	errRewound = errors.New("the server's transaction ids went backwards, as after pg_resetwal -x: no row is sent until they " +
 		"pass the last id that the subscription has read; see docs/relay/tables.md")
 	errCopied = errors.New("its rows carry transaction ids that this server hasn't given out, as after a restore from a " +
@@ -106,7 +107,7 @@ UPDATE weir.subscriptions
 func (c position) stage(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, fmt.Sprintf(stageSQL, viewName(c.name)), c.snapshot.Xmax, c.snapshot.Running, c.name)
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "23502" && pg.ColumnName == "key" { // not_null_violation
-		return errors.New("the column key of its view is NULL in a row: select the table's primary key")
+		return errors.New(`the column "key" of its view is NULL in a row: make the view select the table's primary key as key`)
 	}
 	return err
 }

@@ -35,7 +35,7 @@ func Cut(ctx context.Context, db DB, name string) (Result, error) {
 }
 
 // ErrBusy is returned by Cut if another relay is cutting, or somebody has locked the cursor. Try again later.
-var ErrBusy = errors.New("another transaction has locked its row in weir.subscriptions")
+var ErrBusy = errors.New("another transaction has locked this subscription's row in weir.subscriptions")
 
 // DB is a pool of connections to the primary.
 type DB interface {

@@ -60,7 +60,7 @@ SELECT ctid::text, key, xact::text, error IS NOT NULL
 
 // run enqueues the staged rows that are next, up to limit.
 func (e *enqueuer) run(ctx context.Context, limit int) error {
-	page, err := fetch.Structs[staged](ctx, e.tx, "read staged rows", pageSQL, e.name, limit)
+	page, err := fetch.Structs[staged](ctx, e.tx, "read the rows that wait to become items", pageSQL, e.name, limit)
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func describeCause(cause string) string {
 	case "repeated":
 		return "pending rows already have items in weir's outbox"
 	case "sequence":
-		return "rows have lower keys than rows that were moved before"
+		return "rows have lower primary keys than rows that were moved before"
 	}
 	return cause
 }

@@ -135,11 +135,11 @@ func (f *Follower) note(done Result, err error) {
 	switch failed := f.Failing.Swap(err != nil); {
 	case err != nil && (!failed || err.Error() != f.failure):
 		f.failure = err.Error()
-		f.log.Error("the subscription's rows can't become items, so they aren't sent",
+		f.log.Error("the table subscription's rows can't become items, so they aren't sent",
 			"error", pgerr.Text(err), "hint", "run weir doctor",
 			"problem", Failing.Code)
 	case err == nil && failed:
-		f.log.Info("the subscription's rows become items again", "problem", Failing.Code)
+		f.log.Info("the table subscription's rows become items again", "problem", Failing.Code)
 	}
 	if len(done.Held) > 0 {
 		f.log.Warn("some rows can't become items, so they aren't sent; weir goes on with the other rows",

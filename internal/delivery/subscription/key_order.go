@@ -24,5 +24,5 @@ SELECT coalesce(min(format_type(k.atttypid, NULL)), '')
 // the order of their keys, so such a key shuffles them.
 func UnorderedKey(ctx context.Context, db DB, name string) (kind string, err error) {
 	err = queryRow(ctx, db, []any{&kind}, unorderedKeySQL, viewName(name))
-	return kind, fetch.Wrap("read the view's key", err)
+	return kind, fetch.Wrap("read the type of the view's key column", err)
 }

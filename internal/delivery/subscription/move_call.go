@@ -21,7 +21,8 @@ var (
 	errDeclined = errors.New("the move has declined")
 	// errCopy says that the database is a copy, in which no row is moved.
 	errCopy       = errors.New("the database is a copy")
-	errNotApplied = errors.New("the database doesn't have its settings: run weir migrate up, as docs/relay/own-outbox.md shows")
+	errNotApplied = errors.New("the settings of this outbox table aren't applied to the database, so no row is sent: run " +
+		"weir migrate up, as docs/relay/own-outbox.md shows")
 )
 
 // tableLockedError reports that a move has given way to a lock on a whole table, as of a migration. It is an ErrBusy.
@@ -30,7 +31,7 @@ type tableLockedError struct{}
 func (tableLockedError) Is(target error) bool { return target == ErrBusy }
 
 func (tableLockedError) Error() string {
-	return "another transaction has locked its table or weir.outbox: end that transaction"
+	return "another transaction has locked your outbox table or weir.outbox: end that transaction"
 }
 
 // request has the arguments that every way's function begins with.
@@ -192,7 +193,7 @@ func (q request) call(ctx context.Context, db DB, sql string, arguments []any, r
 		return tableLockedError{}
 	}
 	if err != nil {
-		return fmt.Errorf("move rows: %w", err)
+		return fmt.Errorf("move rows into weir's outbox: %w", err)
 	}
 	switch r.outcome {
 	case "declined":

@@ -73,7 +73,7 @@ func (s *ownSettings) check(ctx context.Context, db DB, name, history string) er
 		return errNotApplied
 	}
 	if err != nil {
-		return fmt.Errorf("compare its settings: %w", err)
+		return fmt.Errorf("compare the relay's settings of the outbox table with the database's: %w", err)
 	}
 
 	if !wasApplied || appliedAt.Before(s.appliedAt) {

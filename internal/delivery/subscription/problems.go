@@ -52,21 +52,21 @@ func (in Inspector) checkSubscriptions(ctx context.Context, cases *problem.Found
 		switch {
 		case s.Problem != "" && s.Table == "":
 			cases.Add(Failing, "compare the subscription's view, grants and settings with docs/relay/tables.md",
-				"subscription %s: %s", s.Name, s.Problem)
+				"table subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "" && s.Waiting == 0:
 			cases.Add(Failing, "compare the table and its settings with docs/relay/own-outbox.md",
-				"subscription %s: %s", s.Name, s.Problem)
+				"table subscription %s: %s", s.Name, s.Problem)
 		case s.Problem != "":
 			cases.Add(Failing, "compare the table and its settings with docs/relay/own-outbox.md",
-				"subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
+				"table subscription %s has %s: %s", s.Name, s.Pending(), s.Problem)
 		case hasBacklog(s):
 			cases.Add(Backlogged, "run weir subscriptions a few times, to see whether the number of pending rows is falling",
-				"subscription %s: %s has %s", s.Name, s.Table, s.Pending())
+				"table subscription %s: %s has %s", s.Name, s.Table, s.Pending())
 		}
 		if s.Held > 0 {
 			found := cases.Add(RowsHeld, "these rows aren't sent until you correct them, or the subscription's settings or "+
 				"view; weir subscriptions lists the rows with their errors",
-				"subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
+				"table subscription %s: %s can't become items", s.Name, units.Plural(s.Held, "row"))
 			found.Unbilled = in.mayCarryUsage(ctx, s.Name)
 			if len(s.Sample) > 0 {
 				found.Text += sanitize.Line(", such as the row " + s.Sample[0].Key + ": " + s.Sample[0].Error)

@@ -55,9 +55,10 @@ func readView(ctx context.Context, tx pgx.Tx, subscription string) (view, error)
 			return fmt.Errorf("its view has the column %q, which isn't a column of an item: rename it or leave it out%s",
 				column, setting.DidYouMean(column, known))
 		case column == "xact" && kind != "xid8":
-			return fmt.Errorf("the column xact of its view is %s: select the table's column weir_%s, of type xid8", kind, subscription)
+			return fmt.Errorf(`the column "xact" of its view has the type %s: select the table's column weir_%s, of type xid8`,
+				kind, subscription)
 		case column == "key" && !plain: // a cast to a domain would run its owner's code
-			return fmt.Errorf("the column key of its view is %s: cast it to a plain type, such as bigint, uuid or text", kind)
+			return fmt.Errorf(`the column "key" of its view has the type %s: cast it to a plain type, such as bigint, uuid or text`, kind)
 		case column == "key":
 			v.keyType = kind
 		case column != "xact":

@@ -190,13 +190,16 @@ BEGIN
     END LOOP;
     PERFORM set_config('weir.moving', moving, true);
     IF barred > 0 THEN
-        RAISE WARNING 'weir.bill_escaped: rows that a constraint refuses stay in weir.escaped_rows, % in all: %', barred, reason
-            USING HINT = format('Correct them in its column data, and call weir.bill_escaped again. Or %s, and delete them from weir.escaped_rows.',
+        RAISE WARNING 'weir.bill_escaped: a constraint refuses some rows (% in all), so they stay unbilled in weir.escaped_rows: %',
+                      barred, reason
+            USING HINT = format('Correct them in weir.escaped_rows.data, and call weir.bill_escaped again. Or %s, and delete them from weir.escaped_rows.',
                                 CASE WHEN starts_with(view, 'source_') THEN 'record their usage in weir.usage' ELSE 'enqueue their items yourself' END);
     END IF;
     IF gone > 0 THEN
-        RAISE WARNING 'weir.bill_escaped: changed rows that were deleted since stay in weir.escaped_rows, % in all', gone
-            USING HINT = 'Insert rows with the usage that isn''t billed. Then delete these from weir.escaped_rows.';
+        RAISE WARNING 'weir.bill_escaped: some changed rows (% in all) were deleted after the change, so the change stays '
+                      'unbilled in weir.escaped_rows', gone
+            USING HINT = 'Insert new rows with the unbilled usage into your table. Then delete the notes of the deleted rows '
+                         'from weir.escaped_rows.';
     END IF;
     RETURN billed;
 END

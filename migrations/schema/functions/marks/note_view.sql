@@ -17,7 +17,7 @@ BEGIN
     END IF;
     RETURN NULL;
 EXCEPTION WHEN insufficient_privilege OR lock_not_available OR feature_not_supported THEN
-    RAISE WARNING 'weir.%: the triggers of its table stay as they are: %', name, SQLERRM;
+    RAISE WARNING 'weir.%: weir couldn''t add or remove its triggers on the table that this view reads: %', name, SQLERRM;
     RETURN NULL;
 END
 $function$;

@@ -45,7 +45,7 @@ BEGIN
                        'weir.bill_escaped(%L, ''dropped'')',
                        count(*) OVER (), coalesce((SELECT string_agg(k.name || ' ' || (data ->> k.name), ', ') FROM weir.primary_key_columns(relation) k), 'note ' || id), e.view)
            FROM weir.escaped_rows e WHERE e.view = view_state.view AND what = 'dropped' ORDER BY id LIMIT 1),
-        (SELECT 'writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
+        (SELECT 'some writes to its table aren''t billed (' || string_agg(format('%s %s', n, what), ', ' ORDER BY what)
                 || '): see weir.escaped_rows, and bill or dismiss them as docs/relay/tables.md shows'
            FROM (SELECT what, sum(CASE what WHEN 'lost' THEN (data ->> 'rows')::bigint ELSE 1 END) AS n
                    FROM weir.escaped_rows e

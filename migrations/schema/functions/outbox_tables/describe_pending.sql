@@ -21,9 +21,9 @@ BEGIN
     END LOOP;
     IF entry.settings @? '$.items[*] ? (@.where != "true")' THEN
         EXECUTE counting || format('(%s) IS NOT TRUE', matched) INTO rows;
-        RETURN NEXT format('%s of them %s to no lane. A row that meets no item''s where is %s.', rows,
+        RETURN NEXT format('%s of them %s to no lane. A row that matches the "where" of no item is %s.', rows,
                            CASE rows WHEN 1 THEN 'goes' ELSE 'go' END,
-                           CASE WHEN entry.settings ->> 'unmatched' IS DISTINCT FROM 'skip' THEN 'held'
+                           CASE WHEN entry.settings ->> 'unmatched' IS DISTINCT FROM 'skip' THEN 'left pending and unsent'
                                 WHEN entry.settings ? 'set' THEN 'MARKED AND NEVER SENT' ELSE 'DELETED AND NEVER SENT' END);
     END IF;
     FOR part IN SELECT * FROM jsonb_each(entries - entry.name) WHERE to_regclass(value ->> 'table') = to_regclass(entry.relation) LOOP

@@ -32,7 +32,8 @@ BEGIN
         END IF;
         PERFORM weir.note_decision(w, bill);
         IF bill AND w.reason IN ('unreadable', 'invalid', 'unknown', 'locked') THEN
-            RAISE EXCEPTION 'usage that waits for the reason % can''t be billed as it is: weir doctor says what to do', w.reason;
+            RAISE EXCEPTION 'usage that waits for the reason "%" can''t be billed as it is: weir doctor says what to do',
+                            w.reason;
         ELSIF w.reason = 'resized' THEN
             PERFORM weir.resize_span(w) WHERE bill;
         ELSIF w.reason = 'lowered' THEN -- The row's value doesn't show this usage, so a share does.

@@ -40,13 +40,13 @@ BEGIN
     IF EXISTS (SELECT FROM weir.unseen_writes(target)) THEN
         RAISE EXCEPTION 'triggers wouldn''t see all writes to %: see the limits in docs/billing/following.md', target;
     ELSIF spans AND (keys IS NULL OR attached OR pg_partition_root(target) IS NOT NULL) THEN
-        RAISE EXCEPTION 'until needs a table with a primary key, which isn''t partitioned, and isn''t attached with weir '
-                        'usage attach';
+        RAISE EXCEPTION 'the setting until needs a table that has a primary key, isn''t partitioned, and isn''t attached '
+                        'with weir usage attach';
     ELSIF shared ? 'period_start' AND keys IS NULL AND NOT shared ? 'reinserted'
           AND NOT EXISTS (SELECT FROM weir.followed_meters WHERE source = name AND mapping ? 'period_start') THEN
-        RAISE EXCEPTION '% has no key, so weir can''t tell whether a new row replaces an earlier total or adds to it. Add a '
-                        'unique key on its tenant and period. Or set reinserted: choose replaces if rows are deleted and '
-                        'inserted again with a new total, and otherwise adds', target;
+        RAISE EXCEPTION '% has no key that identifies a row, so weir can''t tell whether a new row replaces an earlier total or '
+                        'adds to it. Add a unique key on its tenant and period. Or set "reinserted: replaces" if rows '
+                        'are deleted and inserted again with a new total, and otherwise "reinserted: adds"', target;
     END IF;
 
     IF shared ->> 'kind' NOT LIKE '%counters'

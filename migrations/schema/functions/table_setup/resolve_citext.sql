@@ -36,8 +36,8 @@ BEGIN
     IF by_select.uses = by_weir.uses THEN
         RETURN NULL;
     ELSIF NOT by_select.uses <@ (by_weir.uses || ARRAY(SELECT objid FROM pg_depend WHERE (refobjid, deptype) = (extension.oid, 'e'))) THEN
-        RAISE EXCEPTION 'a SELECT would take a function or an operator from %, and weir the one of pg_catalog: write it '
-                        'with its schema', extension.extnamespace::regnamespace USING ERRCODE = 'WR001';
+        RAISE EXCEPTION 'a SELECT would take a function or an operator of this SQL from the schema %, but weir would take '
+                        'it from pg_catalog: write it with its schema', extension.extnamespace::regnamespace USING ERRCODE = 'WR001';
     ELSIF (weir.parse_query(by_select.spelt_out, own_path)).uses <> by_select.uses THEN
         RAISE EXCEPTION 'weir can''t compare citext in IS DISTINCT FROM, NULLIF, USING or CASE column WHEN: write the '
                         'comparison with = or <>' USING ERRCODE = 'WR001';

@@ -48,7 +48,8 @@ BEGIN
     IF mapping ->> 'kind' = 'unique' AND mapping ->> 'key' !~* '\m(lower|upper)\M'
        AND EXISTS (SELECT FROM pg_attribute
                     WHERE attrelid = target AND weir.is_citext(atttypid) AND weir.mentions(mapping ->> 'key', attname)) THEN
-        RAISE EXCEPTION 'key is of the type citext, and each spelling would count: write it as lower(column)' USING ERRCODE = 'WR001';
+        RAISE EXCEPTION 'the setting key has the type citext, so values that differ only in case would count separately: '
+                        'write it as lower(column)' USING ERRCODE = 'WR001';
     END IF;
     RETURN resolved;
 END

@@ -19,7 +19,7 @@ BEGIN
         EXIT WHEN held IS NOT NULL;
         IF pg_catalog.clock_timestamp() OPERATOR(pg_catalog.>) (began OPERATOR(pg_catalog.+) patience) THEN
             RAISE EXCEPTION 'weir.flush_usage: no relay has counted the usage within %', patience
-                USING ERRCODE = 'query_canceled', HINT = 'weir usage status says how far it is counted.';
+                USING ERRCODE = 'query_canceled', HINT = 'Check that a relay is running. weir usage status shows its progress.';
         END IF;
         PERFORM pg_catalog.pg_sleep(0.01);
         COMMIT;

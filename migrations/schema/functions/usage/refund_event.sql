@@ -30,7 +30,8 @@ BEGIN
      ORDER BY valid_from DESC
      LIMIT 1;
     IF (amount > 0 AND amount <= billed AND scale(amount) <= 20) IS NOT TRUE THEN
-        RAISE EXCEPTION 'weir.refund_event: event % has not added % to a sum or count', to_json(id), amount
+        RAISE EXCEPTION 'weir.refund_event: event % can''t be refunded by %: its meter must be a sum or count, and the '
+                        'amount must be more than 0 and at most what the event added', to_json(id), amount
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
 
