@@ -2,6 +2,7 @@ package count
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -63,14 +64,34 @@ func ReadUncounted(ctx context.Context, db store.Queryer) (map[string]int64, err
 	return uncounted, nil
 }
 
+// ErrUnknownMeter is returned by SetMode for a name that no relay has stored.
+var ErrUnknownMeter = errors.New("weir doesn't know the meter")
+
+const unknownMetersSQL = `
+SELECT name FROM unnest($1::text[]) AS named (name) WHERE NOT EXISTS (SELECT FROM weir.meters WHERE meter = named.name)`
+
+// checkMetersExist returns ErrUnknownMeter if one of the names isn't that of a stored meter.
+func checkMetersExist(ctx context.Context, tx pgx.Tx, meters []string) error {
+	unknown, err := fetch.Values[string](ctx, tx, "look up the meters", unknownMetersSQL, meters)
+	if err != nil || len(unknown) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w %q, so nothing was changed. Compare the name with usage.meters. A new meter doesn't need this "+
+		"command: it gets its mode from the API key of the first relay that has the meter", ErrUnknownMeter, unknown[0])
+}
+
 // SetMode has meters billed in mode, live or test, if agree says yes to what that changes. It changes all meters if
-// none is named. Nothing else changes a meter's mode: a relay with a key of the other mode must not.
+// none is named, and none if a name is unknown. Nothing else changes a meter's mode: a relay with a key of the other
+// mode must not.
 func SetMode(ctx context.Context, db store.DB, mode string, meters []string, agree func([]Moved) bool) ([]Moved, error) {
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("set the mode of meters: %w", err)
 	}
 	defer tx.Rollback(context.WithoutCancel(ctx)) //nolint:errcheck // committed, or not agreed to
+	if err := checkMetersExist(ctx, tx, meters); err != nil {
+		return nil, err
+	}
 	moved, err := fetch.Structs[Moved](ctx, tx, "set the mode of meters",
 		setModeSQL, mode, append([]string{}, meters...))
 	if err != nil || !agree(moved) {

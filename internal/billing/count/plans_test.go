@@ -1,6 +1,7 @@
 package count
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -87,5 +88,24 @@ func TestSetMode(t *testing.T) {
 		if got := text(t, db.Pool(), `SELECT string_agg(meter || ' ' || mode, ', ' ORDER BY meter) FROM weir.meters`); got != want {
 			t.Errorf("want %s, got %s", want, got)
 		}
+	}
+}
+
+// A misspelt name is an error. Otherwise the meter that was meant would stay in test mode unnoticed.
+func TestSetModeRefusesUnknownMeters(t *testing.T) {
+	db := pgtest.Migrated(t)
+	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode) VALUES ('api', 'sum', 'test'), ('tokens', 'sum', 'test')`)
+	agree := func([]Moved) bool { return true }
+	for _, names := range [][]string{{"tokns"}, {"api", "tokns"}} {
+		_, err := SetMode(t.Context(), db.Pool(), "live", names, agree)
+		if !errors.Is(err, ErrUnknownMeter) || !strings.Contains(err.Error(), `"tokns"`) {
+			t.Errorf("%v: want an error that names tokns, got %v", names, err)
+		}
+	}
+	if got := text(t, db.Pool(), `SELECT string_agg(DISTINCT mode, ', ') FROM weir.meters`); got != "test" {
+		t.Errorf("want all meters in test mode still, got %s", got)
+	}
+	if moved, err := SetMode(t.Context(), db.Pool(), "live", nil, agree); err != nil || len(moved) != 2 {
+		t.Errorf("without names, want both meters changed, got %+v, %v", moved, err)
 	}
 }

@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -82,6 +83,9 @@ func setMode(ctx context.Context, a *kit.App) error {
 		a.Action.Show(mode, moved, used)
 		return err
 	})
+	if errors.Is(err, count.ErrUnknownMeter) {
+		return action.Inputf("%w", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -90,10 +94,10 @@ func setMode(ctx context.Context, a *kit.App) error {
 	for _, m := range meters {
 		t.Row(m.Meter, m.From, mode, m.Windows, m.UncountedRows)
 	}
-	t.PrintOr("There is nothing to change: no selected meter is billed in another mode than %s.", mode)
+	t.PrintOr("There is nothing to change: every selected meter is already billed in %s mode.", mode)
 	if !a.Action.Done && rows > 0 {
 		w.Say("The rows that aren't counted yet will be billed in %s mode too. To bill them in the meter's present mode "+
-			"instead, first let a relay with a key of the present mode send them.", mode)
+			"instead, first let a relay send them with an API key of the present mode.", mode)
 	}
 	if len(meters) > 0 {
 		a.Conclude(w, "")
