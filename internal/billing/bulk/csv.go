@@ -93,7 +93,7 @@ func (r *csvRows) parse(p piece) ([]string, error) {
 	r.text = string(p.text)
 	joined := ""
 	if p.to > p.from {
-		joined = fmt.Sprintf(": its quoted field runs on to line %d", p.to)
+		joined = fmt.Sprintf(": its quoted field runs on to line %d, so lines %d to %[1]d aren't loaded", p.to, p.from)
 	}
 	switch {
 	case p.long:

@@ -134,7 +134,7 @@ func identifier(c cell, s *spelling) (string, error) {
 func identifiable(e usage.Event, name string) error {
 	switch {
 	case e.At.IsZero():
-		return errors.New("at is missing: say when it happened, as in 2026-03-01T14:03:07Z")
+		return errors.New("at is missing: this field must give the time of the event, as in 2026-03-01T14:03:07Z")
 	case e.ID != "":
 	case e.Source != "":
 		return errors.New("has a source and no event_id: add the event_id, or leave out both")

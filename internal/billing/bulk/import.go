@@ -244,7 +244,9 @@ func (im *Import) check(r *Record[usage.Event]) error {
 		return err
 	}
 	if r.Item.Source == "import/"+im.Name {
-		return errors.New("has a source that weir reserves for this file's lines without an event_id: choose another --name")
+		return fmt.Errorf("has the source %q, which weir reserves for this file's lines without an event_id. Unless the "+
+			"event is already recorded, give the line another source, and import again. Keep the same --name, since a "+
+			"new one could bill the file's other lines twice", r.Item.Source)
 	}
 	return im.Billable(r.Item)
 }

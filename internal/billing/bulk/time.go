@@ -31,7 +31,7 @@ func (s *spelling) time(c cell) (time.Time, error) {
 	case changed && clock.Twice:
 		return t, fmt.Errorf("%s is %.60q, which %w: add its offset, as in +01:00", c.name, text, err)
 	case changed:
-		return t, fmt.Errorf("%s is %.60q, which %w: correct it, or --zone", c.name, text, err)
+		return t, fmt.Errorf("%s is %.60q, which %w: correct that time, or the zone in --zone", c.name, text, err)
 	}
 	return t, fmt.Errorf("%s is %.40q: %w", c.name, text, err)
 }

@@ -33,6 +33,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 		choices   = "If this is a different file from the earlier one, give it a --name of its own. If it is the same " +
 			"file, and these lines are new events, add --append.\nIf it is a newer export of the same usage, add " +
 			"--restate, which records only the differences"
+		billsTwice = ". Don't add it for lines that are already recorded, since they would be billed twice"
 	)
 	rename := ""
 	if len(u.names) > 0 {
@@ -53,7 +54,7 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	case u.missing > 0 && u.gap.Kind != imported.Marker && rename != "" && !corrections: // --append would confirm two doubts at once
 		return doubt("the name %q seems wrong: the file lacks %s recorded under that name, and these lines equal events "+
 			"recorded under another name: %s.\n%sIf it is a new file with further events, give it a --name of its own, "+
-			"and add --append",
+			"and add --append"+billsTwice,
 			im.Name, units.Plural(u.missing, "event"), listed(u.twins), rename)
 	case im.Append:
 	case u.missing > 0 && corrections:
@@ -71,8 +72,8 @@ func (im *Import) verdict(u *unknown, corrections bool) error {
 	case u.twins != nil:
 		return doubt("these lines equal events that are already recorded, under another file name, event_id or source, "+
 			"or under one that weir has forgotten: %s. weir can't tell a repeated line from a new one.\n%sIf the lines "+
-			"are those recorded events, restore their ids or remove the lines. If they are further events, add --append",
-			listed(u.twins), rename)
+			"are those recorded events, restore their ids or remove the lines. If they are further events, add --append"+
+			billsTwice, listed(u.twins), rename)
 	case u.ids < im.ledger.IDs && u.earliest != math.MaxInt64 && !corrections:
 		return doubt("the file lacks ids that it had in an earlier import of the name %q, and has these unrecognised "+
 			"lines, some without an id: %s. "+corrected+choices,

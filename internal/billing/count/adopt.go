@@ -23,7 +23,7 @@ type Adoption struct {
 // Adopt lets a database go on counting that was filled by a dump or a subscription at copiedAt, if agree says yes to
 // what that means. While it asks, producers wait.
 func Adopt(ctx context.Context, db store.DB, copiedAt time.Time, agree func(Adoption) bool) (a Adoption, err error) {
-	defer func() { err = fetch.Wrap("adopt usage", err) }()
+	defer func() { err = fetch.Wrap("resume counting in the copied database", err) }()
 	tx, err := db.BeginTx(ctx, pgx.TxOptions{})
 	if err != nil {
 		return a, err

@@ -27,7 +27,7 @@ func (c *Counter) wakeAnswered(ctx context.Context) error {
 		_, err := tx.Exec(ctx, wakeAnsweredSQL, a.MetersWith(""), append([]string{}, a.Unvouched...), append([]string{}, a.Misdirected...))
 		return err
 	})
-	return fetch.Wrap("release usage that has waited for an answer", store.Busy(err))
+	return fetch.Wrap("release usage that was held until you decided", store.Busy(err))
 }
 
 // MovedKeys are the keys of a meter whose earlier level waits, since they have entered another series.
@@ -51,5 +51,5 @@ SELECT DISTINCT ON (meter) meter, count(*) OVER (PARTITION BY meter), at, tenant
 
 // ReadMovedKeys returns those that need an answer.
 func ReadMovedKeys(ctx context.Context, db store.Queryer) ([]MovedKeys, error) {
-	return fetch.Structs[MovedKeys](ctx, db, "look for keys in several series", movedKeysSQL)
+	return fetch.Structs[MovedKeys](ctx, db, "look for keys with levels under several sets of dimensions", movedKeysSQL)
 }

@@ -16,7 +16,7 @@ import (
 // which window the surplus belongs to. Package internal/billing/reconcile/internal/repair says when relays call it.
 func Correct(ctx context.Context, tx pgx.Tx, items []int64, surplus decimal.Decimal) (bool, error) {
 	tag, err := tx.Exec(ctx, correctSQL, items, surplus.String())
-	return tag.RowsAffected() > 0, fetch.Wrap("correct windows", err)
+	return tag.RowsAffected() > 0, fetch.Wrap("correct counted usage by the provider's sum", err)
 }
 
 // A failover can lose a cut whose items were sent. The cut that follows counts the same rows, and later ones, and gives

@@ -59,7 +59,7 @@ const mostHeld = 20
 
 // ReadCounting reads how the counting stands.
 func ReadCounting(ctx context.Context, db machine.DB, p provider.Provider) (Counting, error) {
-	return asjson.Row[Counting](ctx, db, "read the counting of usage", countingSQL, mostHeld, p.InvoiceGrace.Seconds())
+	return asjson.Row[Counting](ctx, db, "read how far usage is counted", countingSQL, mostHeld, p.InvoiceGrace.Seconds())
 }
 
 const testMeterSQL = `SELECT coalesce(min(meter), '') FROM weir.meters WHERE meter = ANY ($1) AND mode = 'test'`

@@ -218,7 +218,8 @@ func (in Inspector) checkStrayCustomers(ctx context.Context, cases *problem.Foun
 	strays, err := report.ReadStrayCustomers(ctx, in.DB, billing, slices.Collect(maps.Keys(in.Lanes)))
 	for _, s := range strays {
 		found := cases.Add(strayCustomers,
-			fmt.Sprintf("set exporter in weir.customers to '%s', or delete the rows for '%s' if they are obsolete", s.Lane, s.Unknown),
+			fmt.Sprintf("set the column exporter of weir.customers to '%s', or delete the rows for '%s' if they are obsolete",
+				s.Lane, s.Unknown),
 			"weir.customers has rows for the lane %s, which isn't configured, so tenants such as %q have no customer in the lane %s",
 			s.Unknown, s.Tenant, s.Lane)
 		found.Tenant = s.Tenant

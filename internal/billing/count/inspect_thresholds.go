@@ -24,15 +24,16 @@ func (in Inspector) checkThresholds(ctx context.Context, cases *problem.Found) e
 		t.Type = cmp.Or(in.Lanes[t.Lane], t.Type)
 		switch _, configured := in.Meters[t.Meter]; {
 		case !configured && !t.Known:
-			cases.Add(thresholdMeter, "correct the meter in weir.thresholds, or add it to usage.meters",
+			cases.Add(thresholdMeter, "correct the column meter in the table weir.thresholds, or add the meter to usage.meters",
 				"weir.thresholds has rows for the meter %q, which isn't configured, so those thresholds never send a "+
 					"message", t.Meter)
 		case provider.Of(t.Type).Bills():
-			cases.Add(thresholdBills, "set exporter in weir.thresholds to a lane of a webhook or a broker",
+			cases.Add(thresholdBills, "in the table weir.thresholds, set the column exporter to the name of a lane "+
+				"that sends to a webhook or a message broker",
 				"the thresholds of meter %q name the lane %s, which takes only usage, so they never send a message",
 				t.Meter, t.Lane)
 		case t.Type == "":
-			cases.Add(thresholdLane, "add the lane to the configuration, or correct exporter in weir.thresholds",
+			cases.Add(thresholdLane, "add the lane to the settings, or correct the column exporter in the table weir.thresholds",
 				"the thresholds of meter %q name the lane %s, which no relay has, so their messages aren't sent",
 				t.Meter, t.Lane)
 		}

@@ -19,7 +19,7 @@ func Announce(ctx context.Context, db store.DB, meters map[string]Meter) error {
 	if len(meters) == 0 {
 		return nil
 	}
-	return fetch.Wrap("note the meters", store.Writing(ctx, db, func(tx pgx.Tx) error {
+	return fetch.Wrap("store the meters for weir.usage_so_far", store.Writing(ctx, db, func(tx pgx.Tx) error {
 		var may bool
 		err := tx.QueryRow(ctx, `SELECT has_table_privilege(to_regclass('weir.planned_meters'), 'DELETE') IS TRUE`).
 			Scan(&may)

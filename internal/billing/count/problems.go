@@ -154,7 +154,7 @@ var (
 // The write-off comes first. After it, weir can't send the usage too, and a second write-off finds nothing to bill.
 const (
 	billWrittenOff   = "run `weir usage write-off`, and then bill by hand only what that command has written off."
-	recordWrittenOff = "Run `weir usage write-off`, and then record only what that command has written off again, with " +
+	recordWrittenOff = "Run `weir usage write-off`, and then record again only what that command has written off, with " +
 		"correct values and new event ids. Leave out the events that the application has already recorded again."
 )
 
@@ -164,7 +164,7 @@ const mendUnchecked = "A relay usually does this check by itself. If the usage s
 const mendFuture = "If the date is right, do nothing: weir sends the usage when that time comes. Otherwise fix the " +
 	"application's clock, and give the usage up with `weir usage write-off`. Add --tenant if other tenants' dates are " +
 	"right. For a maximum in the current billing period, run `weir usage correct` instead, with the row's time from " +
-	"weir.usage. In both cases, then record the present values or keys again."
+	"weir.usage. After either command, record the present values or keys again."
 
 const mendReportedBefore = "The setting `since` bills rows that were in your table before weir followed it, and the " +
 	"provider's sums can't show whether they are billed already. If no other job has reported them, give the meter " +

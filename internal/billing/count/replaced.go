@@ -22,5 +22,5 @@ UPDATE weir.windows w
 // those of windows are ignored.
 func Replaced(ctx context.Context, tx pgx.Tx, items []int64) error {
 	_, err := tx.Exec(ctx, replacedSQL, items)
-	return fetch.Wrap("judge the windows of replaced items again", err)
+	return fetch.Wrap("schedule a new check of the usage behind the replaced items", err)
 }

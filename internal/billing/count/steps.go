@@ -269,7 +269,7 @@ const restAndSourcesSQL = `(SELECT coalesce(max(rests_until) - clock_timestamp()
 func (c *Counter) awaitRest(ctx context.Context) (sources []string) {
 	var left time.Duration
 	err := store.Querying(ctx, c.DB, func(db store.Queryer) error {
-		return fetch.Rows(ctx, db, "read the cursors", `SELECT `+restAndSourcesSQL).One(&left, &sources)
+		return fetch.Rows(ctx, db, "read weir.cursors", `SELECT `+restAndSourcesSQL).One(&left, &sources)
 	})
 	if err != nil { // the cut fails too, and reports it
 		return nil

@@ -26,7 +26,7 @@ type Copies struct {
 
 // MetersWithTwoWays returns the meters that wait for an answer.
 func MetersWithTwoWays(ctx context.Context, db store.Queryer) ([]string, error) {
-	return fetch.Values[string](ctx, db, "look for meters with two ways in",
+	return fetch.Values[string](ctx, db, "look for meters whose usage is recorded in two ways",
 		`SELECT meter FROM weir.two_ways WHERE since IS NOT NULL ORDER BY meter`)
 }
 
@@ -38,7 +38,8 @@ SELECT coalesce(tenant, ''), coalesce(events, 0), coalesce(trim_scale(amount)::t
 // SettleTwoWays answers whether a meter's two ways have the same events, and returns the copies that were recorded before
 // a time. If same, it takes them back. asked is false if the meter waits for no answer. Roll tx back for a preview.
 func SettleTwoWays(ctx context.Context, tx pgx.Tx, meter string, same bool, before time.Time) (all []Copies, asked bool, err error) {
-	all, err = fetch.Structs[Copies](ctx, tx, "settle two ways in", settleTwoWaysSQL, meter, same, before)
+	all, err = fetch.Structs[Copies](ctx, tx, "apply the decision about usage that is recorded in two ways",
+		settleTwoWaysSQL, meter, same, before)
 	asked = len(all) > 0
 	return slices.DeleteFunc(all, func(c Copies) bool { return c.Events == 0 }), asked, err
 }

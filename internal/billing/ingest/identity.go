@@ -65,7 +65,7 @@ func respell(ctx context.Context, tx pgx.Tx, events []usage.Event, entries []*en
 	}
 	recorded := map[identity]bool{}
 	var found identity
-	rows := fetch.Rows(ctx, tx, "read spellings", spellingsSQL, sources, ids)
+	rows := fetch.Rows(ctx, tx, "check whether the events are already recorded", spellingsSQL, sources, ids)
 	if err := rows.Each([]any{&found.source, &found.id}, func() error {
 		recorded[found] = true
 		return nil

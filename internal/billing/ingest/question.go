@@ -28,7 +28,7 @@ func (q question) parse(raw string) (url.Values, error) {
 	last := len(q.parameters) - 1
 	for name, values := range query {
 		if !slices.Contains(q.parameters, name) || len(values) > 1 {
-			err = fmt.Errorf("%.40q: use each of %s and %s once at most",
+			err = fmt.Errorf("the parameter %.40q is unknown or repeated: use each of these at most once: %s and %s",
 				name, strings.Join(q.parameters[:last], ", "), q.parameters[last])
 		}
 	}

@@ -123,7 +123,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) (any, error) {
 			SoFarPath, DescriptionPath)
 	case r.Method != method:
 		w.Header().Set("Allow", method)
-		return nil, refuse(http.StatusMethodNotAllowed, "use %s", method)
+		return nil, refuse(http.StatusMethodNotAllowed, "this path takes only the method %s", method)
 	case r.URL.Path == DescriptionPath:
 		return description()
 	case !known:

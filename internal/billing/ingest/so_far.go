@@ -45,7 +45,7 @@ var soFarQuestion = question{
 	read:       (*Server).soFar,
 	check: func(query url.Values) error {
 		if query.Get("tenant") == "" || query.Get("meter") == "" {
-			return errors.New("tenant or meter is missing")
+			return errors.New("the parameter tenant or meter is missing")
 		}
 		return nil
 	},
@@ -84,7 +84,9 @@ func (s *Server) soFar(ctx context.Context, query url.Values) (any, error) {
 	best := slices.MaxFunc(parts, func(a, b *part) int { return a.rank - b.rank })
 	for _, p := range parts {
 		if p.rank == best.rank && p.rank > 0 && (!p.begins.Equal(best.begins) || !p.ends.Equal(best.ends)) {
-			return nil, refuse(http.StatusConflict, "%s and %s have different billing periods for this tenant: give both the same rows in weir.edges", best.Label, p.Label)
+			return nil, refuse(http.StatusConflict, "weir can't give a total, since the databases %s and %s have different "+
+				"billing periods for this tenant: give both the same rows in the table weir.edges, matching the "+
+				"tenant's subscription at the provider", best.Label, p.Label)
 		}
 	}
 	err = readEach(ctx, parts, func(tx pgx.Tx, p *part) error {
@@ -116,8 +118,9 @@ func add(parts []*part, meter string) (string, error) {
 		}
 	}
 	if len(used) > 1 && !additive {
-		return "", refuse(http.StatusConflict, "the tenant has usage in the databases %s, and this meter's values can't "+
-			"be added across databases: run weir usage move to bring the tenant into one", strings.Join(used, " and "))
+		return "", refuse(http.StatusConflict, "weir can't give a total, since the tenant has usage in the databases %s, "+
+			"and this meter's values can't be added across databases: run weir usage move to bring the tenant into one",
+			strings.Join(used, " and "))
 	}
 	decimals, _ := sum.FloatPrec()
 	return sum.FloatString(decimals), nil

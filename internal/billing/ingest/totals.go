@@ -88,11 +88,11 @@ var totalsQuestion = question{
 	check: func(query url.Values) error {
 		switch zone := query.Get("zone"); {
 		case query.Get("tenant") == "":
-			return errors.New("tenant is missing")
+			return errors.New("the parameter tenant is missing")
 		case !slices.Contains([]string{"", "hour", "day", "month", "period"}, query.Get("by")):
-			return fmt.Errorf("by is %.40q: use hour, day or month, or period for billing periods", query.Get("by"))
+			return fmt.Errorf("the parameter by is %.40q: use hour, day or month, or period for billing periods", query.Get("by"))
 		case offset.MatchString(zone) && strings.ContainsAny(zone, "123456789"):
-			return fmt.Errorf("zone is %.40q: use a name such as Asia/Kolkata", zone)
+			return fmt.Errorf("the parameter zone is %.40q: use a name such as Asia/Kolkata", zone)
 		}
 		return nil
 	},

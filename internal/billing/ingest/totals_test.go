@@ -49,7 +49,7 @@ func TestTotals(t *testing.T) {
 		{"any", "tenant=t&by=week", 400, "use hour, day or month"},
 		{"any", "tenant=t&zone=Mars", 400, "time zone"},
 		{"any", "tenant=t&from=yesterday", 400, "write it as in"},
-		{"any", "tenant=t&tenant=u", 400, "once at most"},
+		{"any", "tenant=t&tenant=u", 400, "at most once"},
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/v1/usage?"+tt.query, nil)
 		if err != nil {

@@ -60,8 +60,8 @@ the differences, and takes back the lines that are gone.`,
 			"repeatable")
 	c.BoolVar(&o.IgnoreOthers, "ignore-others", false, "leave out all unknown columns")
 	c.StringVar(&target.Name, "name", "", "`name` by which the file is recognised (default: the file's name)")
-	c.BoolVar(&target.Append, "append", false, "confirm that the file's unrecognised lines are new events, although the "+
-		"file lacks earlier lines or they equal recorded events")
+	c.BoolVar(&target.Append, "append", false, "record the file's unrecognised lines as new events, even if they "+
+		"may repeat or correct recorded ones; a repeat is then billed twice")
 	c.BoolVar(&target.Backfill, "backfill", false, "confirm that events older than usage.dedupe_window aren't recorded yet")
 	c.BoolVar(&target.WholeDays, "whole-days", false, "bill each day's total at the time that its line has, even if the "+
 		"customer subscribed or changed during that day")

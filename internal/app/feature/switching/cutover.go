@@ -63,7 +63,7 @@ The preview shows the result and prints a token. --yes --token --reason makes th
 	c.StringVar(&o.at, "at", "", "full hour at which the cutover takes effect, as a `time` such as 2026-03-01T14:00:00Z")
 	c.StringArrayVar(&o.Tenants, "tenant", nil, "only this `tenant_key`; repeatable (default: all tenants)")
 	c.BoolVar(&o.Back, "back", false, "stop billing: another job reports from then on")
-	c.StringVar(&o.Lane, "to", "", "`lane` that bills from then on (default: the meter's)")
+	c.StringVar(&o.Lane, "to", "", "`lane` that bills from then on (default: the meter's own lane)")
 	c.StringVar(&o.Event, "event", "", "`name` of the provider's meter in that lane (default: the meter's own name)")
 	c.StringVar(&o.Customers, "customers", "", "`source` of that lane's customers, tenant or table, as in usage.meters (default: as the meter has it)")
 	c.StringVar(&o.CopyLane, "copy-to", "", "second `lane` that gets each item too")
@@ -175,7 +175,8 @@ func (o *options) run(ctx context.Context, a *kit.App) error {
 	case len(c.Changes) == 0:
 		w.Say("That cutover is already in place. There is nothing to do.")
 	case c.Done:
-		w.Say("The cutover is made. Any other job on the same meter must report only the usage for which weir.bills() is false.")
+		w.Say("The cutover is made. Any other job on the same meter must report only the usage for which the SQL " +
+			"function weir.bills() is false.")
 	default:
 		for _, risk := range slices.Concat(c.Warnings, c.Risks) {
 			w.Say("WARNING: %s.", risk)

@@ -69,8 +69,8 @@ fails if weir doesn't know the tenant. Without meters, there is nothing to flush
 				w.Say("%d of the windows or changed rows of %s are held, so their usage wasn't enqueued. weir usage "+
 					"status and weir queue say why. All other usage is in the outbox.", held, tenant)
 			default:
-				w.Say("%s of %s held, so that usage wasn't enqueued. weir usage status says why. All other usage is in "+
-					"the outbox.", units.Plural(held, "window"), tenant)
+				w.Say("weir holds %s of %s, so that usage wasn't enqueued. weir usage status says why. All other "+
+					"usage is in the outbox.", units.Plural(held, "window"), tenant)
 			}
 			return kit.Findings(held)
 		},

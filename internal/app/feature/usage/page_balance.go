@@ -48,9 +48,10 @@ func (c *site) sheet(m balance.Meter) sheet {
 			gapReason{b.Strays.Neg(), "held before aggregation", "#held"},
 			gapReason{unexplained, "unexplained", "#main"}),
 		BC: newGap(b.B, b.C,
-			gapReason{b.Open.Neg(), "in open windows, including free usage", ""},
+			gapReason{b.Open.Neg(), "in windows that are still open", ""},
 			gapReason{b.Held.Neg(), "held", "#held"},
-			gapReason{b.Unbilled.Neg(), "free, in shadow mode, too small to bill, or billed with another window", ""},
+			gapReason{b.Unbilled.Neg(), "that need no item of their own: free, in shadow mode, too small to bill, or " +
+				"billed with another window", ""},
 			gapReason{b.Corrected, "corrected after a failover, or because the provider had too little", ""}),
 		CD: newGap(b.C, b.D,
 			gapReason{b.Sending.Neg(), "on their way", ""},

@@ -73,7 +73,7 @@ func (l *Ledger) Find(ctx context.Context, db *connect.Pool, t *Twins) (found []
 	covered := l.covered[lines].join(l.covered[ids]).join(l.alike)
 	named := pgtype.Range[time.Time]{Lower: time.UnixMicro(covered.From), Upper: time.UnixMicro(covered.To),
 		LowerType: pgtype.Inclusive, UpperType: pgtype.Inclusive, Valid: true}
-	rows := fetch.Rows(ctx, db, "find equal rows", equalSQL,
+	rows := fetch.Rows(ctx, db, "look for recorded usage that equals these lines", equalSQL,
 		t.contents, time.UnixMicro(t.span.From), time.UnixMicro(t.span.To), named)
 	for _, r := range l.reversals { // its row, and the one that it takes back
 		t.recognised = append(t.recognised, r.content, r.content)

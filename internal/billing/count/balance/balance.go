@@ -166,5 +166,5 @@ SELECT meter AS name, json_object_agg(entry, amount) AS balance,
 
 // Read returns each meter's balance over the windows that begin in a period, as of the last audit.
 func Read(ctx context.Context, db machine.DB, from, to time.Time) ([]Meter, error) {
-	return asjson.List[Meter](ctx, db, "read the ledger", balancesSQL, from, to)
+	return asjson.List[Meter](ctx, db, "read each meter's totals", balancesSQL, from, to)
 }

@@ -100,7 +100,7 @@ func (p *Progress) due(ctx context.Context, db machine.DB, all bool) ([]time.Tim
 	if all {
 		since = nil
 	}
-	changes, err := asjson.Row[found](ctx, db, "find changed hours", changesSQL, since)
+	changes, err := asjson.Row[found](ctx, db, "find the hours whose usage has changed", changesSQL, since)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (p *Progress) due(ctx context.Context, db machine.DB, all bool) ([]time.Tim
 		return hours, nil
 	}
 	if len(hours) > 0 {
-		long, err := asjson.Row[found](ctx, db, "find the hours of long windows", longSQL)
+		long, err := asjson.Row[found](ctx, db, "find the hours to audit for long windows", longSQL)
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +125,7 @@ func (p *Progress) due(ctx context.Context, db machine.DB, all bool) ([]time.Tim
 	if p.At.Sub(p.Sliced).Abs() < sliceEvery {
 		return hours, nil
 	}
-	slice, err := asjson.Row[found](ctx, db, "find the next hours", sliceSQL, p.Next, sliceWindows, sliceItems)
+	slice, err := asjson.Row[found](ctx, db, "find the next hours to audit", sliceSQL, p.Next, sliceWindows, sliceItems)
 	if p.Sliced = p.At; p.Began.IsZero() {
 		p.Began = p.At
 	}

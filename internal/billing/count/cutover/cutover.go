@@ -243,7 +243,7 @@ SELECT tenant_key, meter, from_at, trim_scale(total - shadowed)::text, late_at, 
 
 // ReadOverdue returns the latest windows that have got such usage within a time.
 func ReadOverdue(ctx context.Context, db store.Queryer, within time.Duration, limit int) ([]Overdue, error) {
-	return fetch.Structs[Overdue](ctx, db, "find late usage of other reporters", overdueSQL, within.Seconds(), limit)
+	return fetch.Structs[Overdue](ctx, db, "find usage from before a cutover that arrived late", overdueSQL, within.Seconds(), limit)
 }
 
 const strangersSQL = `

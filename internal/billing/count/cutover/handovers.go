@@ -37,5 +37,5 @@ SELECT tenant_key, meter, since, count(*) OVER ()
 
 // ReadParted returns the latest such periods that are under way, or have ended within a time.
 func ReadParted(ctx context.Context, db store.Queryer, within time.Duration, limit int) ([]Parted, error) {
-	return fetch.Structs[Parted](ctx, db, "find periods with two billers", partedSQL, within.Seconds(), limit)
+	return fetch.Structs[Parted](ctx, db, "find billing periods that a cutover splits", partedSQL, within.Seconds(), limit)
 }

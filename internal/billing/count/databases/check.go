@@ -198,5 +198,5 @@ func Unchecked(ctx context.Context, db store.DB) (waits bool, err error) {
 	err = store.Reading(ctx, db, func(tx pgx.Tx) error {
 		return tx.QueryRow(ctx, uncheckedSQL).Scan(&waits)
 	})
-	return waits, fetch.Wrap("look for unchecked windows", err)
+	return waits, fetch.Wrap("look for usage that is held until the databases are compared", err)
 }

@@ -291,7 +291,7 @@ func (r *Rename) Do(ctx context.Context, tx pgx.Tx) error {
 		return fetch.Wrap("rename the windows", err)
 	}
 	if _, err := tx.Exec(ctx, stopPackingSQL); err != nil {
-		return fmt.Errorf("wait for packing: %w", err)
+		return fmt.Errorf("wait until relays have stopped packing old items: %w", err)
 	}
 	if _, err := tx.Exec(ctx, shedSQL, r.CopiedAt); err != nil {
 		return fmt.Errorf("remove what the clone has inherited: %w", err)

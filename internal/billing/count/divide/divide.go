@@ -111,7 +111,7 @@ func (d Divider) Run(ctx context.Context) (progress bool, err error) {
 		}
 		progress = true
 		if err := store.ExecAlone(ctx, d.DB, resumeSQL, tenants); err != nil {
-			return progress, fmt.Errorf("resume windows: %w", err)
+			return progress, fmt.Errorf("release the usage of split windows: %w", err)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (s windowSplit) write(ctx context.Context, tx pgx.Tx) error {
 	if err != nil {
 		return err
 	}
-	skipped, err := fetch.Value[bool](ctx, tx, "write its pieces", divideSQL, string(text))
+	skipped, err := fetch.Value[bool](ctx, tx, "store the parts of the window", divideSQL, string(text))
 	if skipped {
 		return store.ErrSkipped
 	}

@@ -60,7 +60,7 @@ func Prepare(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 
 // Windows enqueues at most items items, and notes in done what it did and when the next window is due. It follows Prepare.
 func Windows(ctx context.Context, tx *store.Pipeline, a store.Aside, modes string, answers store.Answers, items int, done *Summary) error {
-	tx.Command("keep plans", keepPlanSQL)
+	tx.Command("have Postgres reuse query plans", keepPlanSQL)
 	took, err := emitDue(ctx, tx, a, modes, answers, items, done)
 	if err != nil {
 		return err
@@ -70,8 +70,8 @@ func Windows(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 			return err
 		}
 	}
-	tx.Command("choose plans", choosePlansSQL)
-	tx.Queue("look for further windows", a.In(remainingSQL), modes).Scan(optionalTime(&done.Next), &done.More, &done.Torn)
+	tx.Command("let Postgres choose query plans again", choosePlansSQL)
+	tx.Queue("look for more usage that is due", a.In(remainingSQL), modes).Scan(optionalTime(&done.Next), &done.More, &done.Torn)
 	if err := tx.Await(ctx); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func emitDue(ctx context.Context, tx *store.Pipeline, a store.Aside, modes strin
 	done *Summary,
 ) (took emission, err error) {
 	c := conditions{Answers: answers}
-	tx.Queue("read the cursor", conditionsSQL).Scan(&c.now, &c.nameProblem, &c.copies, &c.backfilledTo)
+	tx.Queue("read weir.cursors", conditionsSQL).Scan(&c.now, &c.nameProblem, &c.copies, &c.backfilledTo)
 	due, err := lockDue(ctx, tx, a, modes, limit)
 	if err != nil {
 		return emission{}, err

@@ -60,7 +60,7 @@ SELECT unnest(due.places)
 func readObstacles(ctx context.Context, tx *store.Pipeline, due dueWindows) error {
 	var state string
 	others := due.where(func(w *dueWindow) bool { return !w.isSum() })
-	err := others.ask(ctx, tx, "read where tenants are billed", elsewhereSQL, []any{&state},
+	err := others.ask(ctx, tx, "read which database bills each tenant", elsewhereSQL, []any{&state},
 		func(w *dueWindow) { w.tenantState = state })
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func readObstacles(ctx context.Context, tx *store.Pipeline, due dueWindows) erro
 	if len(series) == 0 {
 		return nil
 	}
-	return due.ask(ctx, tx, "count series", crowdedSQL, nil, func(w *dueWindow) { w.crowded = true })
+	return due.ask(ctx, tx, "count each tenant's combinations of dimensions", crowdedSQL, nil, func(w *dueWindow) { w.crowded = true })
 }
 
 // doubt returns why the window is held even if it seems to owe nothing, as in weir.windows.held, or "".

@@ -139,7 +139,7 @@ func enqueue(ctx context.Context, tx *store.Pipeline, items []*windowItem, c con
 		return nil
 	})
 	if c.copies {
-		tx.Queue("enqueue copies", enqueueCopiesSQL, columns...)
+		tx.Queue("enqueue copies of the items for the second lane", enqueueCopiesSQL, columns...)
 	}
 	if !slices.ContainsFunc(items, func(i *windowItem) bool { return i.isOverdue(c) }) {
 		return nil

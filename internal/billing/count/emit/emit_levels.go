@@ -92,7 +92,7 @@ func wakeLaterLevels(_ context.Context, tx *store.Pipeline, due dueWindows) erro
 		return nil
 	}
 	elsewhere := levels.where(func(w *dueWindow) bool { return w.tenantState != "" })
-	tx.Queue("wake later levels", laterLevelsSQL, levels.places(), elsewhere.places())
+	tx.Queue("schedule the later windows that a changed level affects", laterLevelsSQL, levels.places(), elsewhere.places())
 	return nil
 }
 

@@ -17,7 +17,7 @@ func readPeaks(ctx context.Context, tx *store.Pipeline, due dueWindows) error {
 	var torn, mixed bool
 	var repricedAt time.Time
 	peaks := due.where((*dueWindow).isPeak).where((*dueWindow).isBilled)
-	return peaks.ask(ctx, tx, "read peaks", peaksSQL, []any{&share, &torn, &mixed, optionalTime(&repricedAt)}, func(w *dueWindow) {
+	return peaks.ask(ctx, tx, "read max and unique totals", peaksSQL, []any{&share, &torn, &mixed, optionalTime(&repricedAt)}, func(w *dueWindow) {
 		w.change = nullIsZero(share)
 		w.spansPeriods = torn
 		w.mixedDimensions = mixed

@@ -78,7 +78,7 @@ func savePostponed(tx *store.Pipeline, later []postponement) {
 	if len(later) == 0 {
 		return
 	}
-	tx.Queue("put off windows", postponeSQL,
+	tx.Queue("postpone usage that must wait", postponeSQL,
 		column(later, func(p postponement) string { return p.place }),
 		column(later, func(p postponement) time.Time { return p.nextAt }),
 		column(later, func(p postponement) pgtype.Timestamptz { return timeOrNull(p.earlyAt) }),

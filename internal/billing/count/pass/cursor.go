@@ -102,7 +102,7 @@ SELECT true
 // It awaits each answer. Whatever a cut went on to lock without the cursor would be in the way of the one that has it.
 func (c position) lock(ctx context.Context, tx *store.Pipeline) error {
 	for _, source := range slices.Compact([]string{c.source, store.Own}) {
-		tx.Queue("lock the cursor", lockSQL, source).Check(func(locked pgconn.CommandTag) error {
+		tx.Queue("lock weir.cursors", lockSQL, source).Check(func(locked pgconn.CommandTag) error {
 			if locked.RowsAffected() == 0 {
 				return pgerr.Locked(`could not obtain lock on row in relation "cursors"`)
 			}
@@ -124,7 +124,7 @@ UPDATE weir.cursors
 
 // move records that the transactions of to are counted, and rows of them. No relay begins a pass during the rest.
 func (c position) move(tx *store.Pipeline, to cursor.Snapshot, rows int64, failure string, rest time.Duration) {
-	tx.Queue("move the cursor", moveSQL, c.source, c.cut, to.String(), rows, c.history, failure, rest).
+	tx.Queue("save how far usage is counted", moveSQL, c.source, c.cut, to.String(), rows, c.history, failure, rest).
 		Check(func(moved pgconn.CommandTag) error {
 			if moved.RowsAffected() != 1 {
 				return fmt.Errorf("%w: aggregation pass %d has already ended", store.ErrBusy, c.cut)

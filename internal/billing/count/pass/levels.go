@@ -40,7 +40,7 @@ func accrue(ctx context.Context, tx *store.Pipeline, a store.Aside, w work) (mor
 	if !w.levels {
 		return false, nil
 	}
-	const step = "accrue levels"
+	const step = "add up the usage of time_weighted meters"
 	if w.flush {
 		tx.Queue(step, a.In(wakeSQL), pgx.QueryExecModeSimpleProtocol)
 	}

@@ -112,7 +112,7 @@ UPDATE weir.accruals a
 
 // endMovedKeys follows each fold. Its writes stay queued.
 func (p *pass) endMovedKeys(ctx context.Context) error {
-	const step = "look for keys in several series"
+	const step = "look for keys with levels under several sets of dimensions"
 	answers := p.cutter.CurrentAnswers()
 	if !p.work.levels || !p.hasRows() && len(answers.SameKey) == 0 {
 		return nil

@@ -50,7 +50,7 @@ func cross(ctx context.Context, tx *store.Pipeline, done *Cut) error {
 	for began, first := time.Now(), true; c.spent < gaugeTries; first = false {
 		var gauges []string
 		c.left = time.Since(began) > gaugesFor
-		tx.Queue("lock gauges", dueGaugesSQL, !c.left, gaugesAtOnce).Scan(&gauges)
+		tx.Queue("lock the thresholds' totals in weir.gauges", dueGaugesSQL, !c.left, gaugesAtOnce).Scan(&gauges)
 		if err := tx.Await(ctx); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func cross(ctx context.Context, tx *store.Pipeline, done *Cut) error {
 			return err
 		}
 	}
-	tx.Queue("look for further gauges", NextGaugeSQL).Read(func(answer fetch.Result) error {
+	tx.Queue("look for more usage to compare with thresholds", NextGaugeSQL).Read(func(answer fetch.Result) error {
 		err := answer.One(&c.next)
 		done.add(c)
 		return err
@@ -82,7 +82,7 @@ func (c *crossing) compare(ctx context.Context, gauges []string) error {
 	began := time.Now()
 	err := c.tx.Try(ctx, func() error {
 		var skipped bool
-		c.tx.Queue("compare gauges", crossSQL, gauges).Scan(&items, &skipped)
+		c.tx.Queue("compare usage with its thresholds", crossSQL, gauges).Scan(&items, &skipped)
 		err := c.tx.Await(ctx)
 		if err == nil && skipped {
 			return store.ErrSkipped

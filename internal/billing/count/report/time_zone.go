@@ -109,7 +109,7 @@ func readShifted(ctx context.Context, db store.Queryer) ([]shiftedView, error) {
 	if err != nil || len(sources) < 2 {
 		return nil, err
 	}
-	offsets, err := fetch.Value[[]time.Duration](ctx, db, "time zones", offsetsSQL)
+	offsets, err := fetch.Value[[]time.Duration](ctx, db, "check the time zones of the tables' rows", offsetsSQL)
 	if err != nil {
 		return nil, err
 	}

@@ -76,10 +76,12 @@ func (w *Warning) describe(at string, number int64) {
 		w.Fix = "correct the application. Then either take the usage back and record it again, or correct the " +
 			"quarantined items with weir replace. Do only one of the two, and only if nobody has done either"
 	case "ended_level":
-		w.Problem = fmt.Sprintf("%s whose level is no longer billed. The level ended when the meter's aggregate or "+
-			"dimensions changed, or when somebody ran weir usage end-levels. weir noticed that at %s", whose, at)
-		w.Fix = "if a level should still be billed, record it again, dated at the hour of the change, unless you have " +
-			"done so. This warning ends after 7 days"
+		w.Problem = fmt.Sprintf("%s whose level (a lasting amount, such as seats or storage) is no longer billed. The "+
+			"level ended when the meter's aggregate or dimensions changed, or when somebody ran weir usage end-levels. "+
+			"weir noticed that at %s", whose, at)
+		w.Fix = "if a level should still be billed, record it again, unless you have done so. Date it at the hour at " +
+			"which it ended, which may be before weir noticed. See docs/billing/levels.md. This warning ends " +
+			"by itself after 7 days"
 	case "future":
 		w.Problem = fmt.Sprintf("%s that is dated in the future, up to %s. That usage is missing from the current bill", whose, at)
 		w.Fix = "check the application's clock and its unit of time. If the date is wrong, correct the usage, unless " +
@@ -98,7 +100,7 @@ func (w *Warning) describe(at string, number int64) {
 	case "no_key":
 		w.Problem = fmt.Sprintf("%s without any key, most recently at %s. The meter counts unique keys, so that usage "+
 			"isn't billed", whose, at)
-		w.Fix = "record the usage again with its key"
+		w.Fix = "record the usage again with its key, which names the thing to count, such as a user's id"
 	case "old_level":
 		w.Problem = fmt.Sprintf("%s with levels that were too old to bill in full, counted at %s. Either they were "+
 			"backdated by more than 35 days, or their rows were removed before the meter was configured", whose, at)

@@ -75,7 +75,7 @@ UPDATE weir.cursors SET cut = cut + 1 WHERE source = 'usage'`
 // Interrupt makes tx the only writer of windows. The windows that it makes belong to the database with that label.
 func Interrupt(ctx context.Context, tx pgx.Tx, label string) error {
 	_, err := tx.Exec(ctx, LabelSQL(label)+interruptSQL)
-	return fetch.Wrap("lock the cursor", err)
+	return fetch.Wrap("lock weir.cursors", err)
 }
 
 // Interrupting runs do in a transaction that has interrupted counting.
