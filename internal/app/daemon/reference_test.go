@@ -152,7 +152,7 @@ func metricsPage(t *testing.T, registry *prometheus.Registry) string {
 // metricTopics are the sections of the page. A metric belongs to the first that has a prefix of its name, after weir_.
 var metricTopics = []struct{ title, prefixes string }{
 	{title: "Lag and states", prefixes: "items oldest_open replication_lag usage_lag commit_to_send"},
-	{title: "What needs a person", prefixes: "attention problems unbilled incomplete unserved"},
+	{title: "What waits for you", prefixes: "attention problems unbilled incomplete unserved"},
 	{title: "Sending", prefixes: "deliver outcome settled lane isolated rate_limit sent_elsewhere stripe"},
 	{title: "Finding and claiming items", prefixes: "wakes sweeps claim takeovers stale"},
 	{title: "Raw usage and billing periods", prefixes: "usage"},

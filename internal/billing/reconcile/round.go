@@ -128,7 +128,8 @@ func (l *roundLoop) runRound(ctx context.Context) {
 		}
 		wait = time.Duration(l.backoff) * l.lane.Config.Interval
 		next = min(2*l.backoff, maxPause)
-		log.Log(ctx, level, "reconcile: round failed; results so far are saved", "error", err, "retry_in", wait,
+		log.Log(ctx, level, "reconcile: the comparison with the provider's sums failed; results so far are saved, "+
+			"and a later run goes on", "error", err, "retry_in", wait,
 			"problem", SumsUnread.Code)
 	}
 	l.backoff = next

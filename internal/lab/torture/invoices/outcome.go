@@ -41,7 +41,7 @@ type reported struct {
 
 // doubts reports whether weir says that a window has usage of both sides of a bound.
 func (r *reported) doubts() bool {
-	return r != nil && strings.Contains(fmt.Sprint(r.Why, r.Notes), "didn't know in time of the bound")
+	return r != nil && strings.Contains(fmt.Sprint(r.Why, r.Notes), "learnt too late of the billing period's boundary")
 }
 
 // listedAgainst returns the difference that the list of late usage must make up for. A line that weir doesn't compare has
