@@ -137,7 +137,7 @@ func moveLane(ctx context.Context, a *kit.App, name string) error {
 		return err
 	}
 	if why := known.Forbids(name, here); keyaccount.IsUnread(why) && takesNothing != nil {
-		return fmt.Errorf("%s (%w), so there may be nothing to adopt: correct the key, or try again when the provider answers",
+		return fmt.Errorf("%s (%w), so there may be nothing to adopt: correct the API key, or try again when the provider answers",
 			why, takesNothing)
 	}
 	m := LaneMove{Lane: name, From: []string{}, To: here.Where()}
@@ -175,7 +175,8 @@ func moveLane(ctx context.Context, a *kit.App, name string) error {
 	}
 	w.Say("Relays with this configuration send no live items in lane %s. If you move the lane, all its open items go\n"+
 		"to the new destination, which doesn't know what the old one has received. A lane of type null drops them.\n"+
-		"Relays with the old destination go on for up to half a minute: stop them first if that matters.\n\n"+
+		"Relays with the old destination go on for up to half a minute: stop them first if that matters.\n"+
+		"To move the lane, run:\n\n"+
 		"  weir adopt --lane %[1]s %s --reason …", m.Lane, m.Token)
 	return nil
 }

@@ -278,7 +278,7 @@ func printUpgrade(w kit.Text, u *Upgrade) {
 	case len(u.Unknown) > 0:
 		w.Say("The schema is newer than this program, which doesn't know %s: use the version of weir that applied them.", doctor.Numbered(u.Unknown))
 	case u.Newer:
-		w.Say("The schema is newer than this program: another build has replaced its functions. Use that build.")
+		w.Say("The schema is newer than this program: another build of weir has replaced its functions. Use that build.")
 	case len(u.Lacks) > 0:
 		w.Say("All migrations are applied, but somebody has since dropped or changed parts of weir's tables. To restore them, " +
 			"run these one at a time as the schema's owner, and then weir migrate up again:")

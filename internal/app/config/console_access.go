@@ -88,7 +88,8 @@ func (s Secret) Users() (users []User) {
 func (c *Config) learnUsers(s Secret) error {
 	for i, line := range s.Lines() {
 		if line != "" && line[0] != '#' && !userLine.MatchString(line) {
-			return fmt.Errorf("line %d is not a user: write a name, read or operate, and a token of 32 characters or more", i+1)
+			return fmt.Errorf("line %d is not a user: write a name, a role (read or operate), "+
+				"and a token of 32 characters or more", i+1)
 		}
 	}
 	seen := map[Secret]bool{}

@@ -98,7 +98,8 @@ func (c *Config) Path(key string) string {
 
 func (c *Config) validateDatabases(wrong *setting.Problems) {
 	if len(c.labels) == 0 {
-		wrong.Check(c.Relay.Group == "", "relay.group", "needs the section databases: add it, or remove the group")
+		wrong.Check(c.Relay.Group == "", "relay.group",
+			"selects entries of the section databases, which is missing: add that section, or remove relay.group")
 		return
 	}
 	wrong.Check(c.Database.URL == "" && c.Database.ReplicationURL == "", "database.url",

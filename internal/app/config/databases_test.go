@@ -43,7 +43,7 @@ func TestWrongListsOfDatabases(t *testing.T) {
 		"databases: {eu: {}}":                        "WEIR_DATABASES_EU_URL",
 		"databases: {EU-1: {url: 'postgres://h/a'}}": "not a valid label",
 		"databases: ['postgres://h/a']":              "must contain keys",
-		"relay: {group: a}":                          "needs the section databases",
+		"relay: {group: a}":                          "the section databases, which is missing",
 		"databases: {eu: {url: 'postgres://h/a'}, us: {url: 'postgres://h/a'}}":         "is also the URL of eu",
 		"{databases: {eu: {url: 'postgres://h/a'}}, database: {url: 'postgres://h/b'}}": "can't be used together with databases",
 		"{databases: {eu: {url: 'postgres://h/a'}}, relay: {group: a}}":                 "no database has the group",

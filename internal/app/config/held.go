@@ -68,6 +68,23 @@ func (h *held) accept(s Secret) error {
 	return (*check)(s.Reveal())
 }
 
+// places names where the secret can be given outside the configuration file.
+func (h *held) places() string {
+	file := "a file that " + h.path + fileSuffix + " names"
+	if names := variables(h.path); len(names) > 0 {
+		return "the environment variable " + names[len(names)-1] + ", or in " + file
+	}
+	return file
+}
+
+// KeyPlaces names where a lane's API key can be given. That key is the first secret among the settings of its type.
+func (c *Config) KeyPlaces(lane string) string {
+	if all := c.heldBy(lane); len(all) > 0 {
+		return all[0].places()
+	}
+	return "the settings under lanes." + lane
+}
+
 // heldBy returns the secrets in the section of a lane's type.
 func (c *Config) heldBy(lane string) []*held {
 	var all []*held
@@ -147,8 +164,8 @@ func warnFile(path, file string, warn warner) {
 func (c *Config) warnHeld(warn warner) {
 	for _, h := range c.allHeld() {
 		if h.given != "" && c.Origin(h.path).Kind == "file" {
-			warn(h.path, "is in the configuration file: use the environment or %s%s to keep it out of backups and reviews",
-				h.path[strings.LastIndex(h.path, ".")+1:], fileSuffix)
+			warn(h.path, "is in the configuration file, where backups and code reviews can expose it: put this secret in %s",
+				h.places())
 		}
 		warnFile(h.path+fileSuffix, h.file, warn)
 	}

@@ -37,7 +37,7 @@ func (c *Config) MeterQuestions(ctx context.Context, db store.Queryer) (all []pr
 		}
 		holds := moved != nil && moved.holds || shared != nil && shared.holds
 		_, known := stored[name]
-		meanwhile := "The meter's usage isn't billed"
+		meanwhile := "The meter's usage is kept, but isn't billed"
 		if known && !holds {
 			meanwhile = "The meter keeps its previous settings"
 		}

@@ -173,7 +173,7 @@ func (c *Config) secondPeak(name string, stored map[string]count.Meter) *doubt {
 					"values to the same event %s, so customers would pay for both",
 					name, other, c.Event(name)),
 				fix: fmt.Sprintf("If %s is a new name for %s, remove the old meter from the settings; its rows are still "+
-					"counted. Otherwise give %[1]s an event of its own", name, other),
+					"counted. Otherwise give %[1]s a different value for the setting event", name, other),
 			}
 		}
 	}

@@ -111,7 +111,7 @@ func (c *Config) Polling(lane string) string {
 	case !c.PollsWhileStreaming(lane):
 		return ""
 	case c.Account(lane).streams:
-		return "always, since stream is true"
+		return "at all times, since the setting stream is true"
 	}
 	return "while it sends through Stripe's meter event stream"
 }

@@ -110,7 +110,8 @@ func (c *Config) validateRetention(wrong *setting.Problems) {
 		if c.CarriesUsage(rule.Lane) { // such a lane keeps the identities of its removed items
 			fate = "is held until you decide about it"
 		}
-		wrong.Check(l.Keep >= least, at+".keep", "%v: an item that is enqueued again after its removal %s: use %v or more", l.Keep, fate, least)
+		wrong.Check(l.Keep >= least, at+".keep",
+			"%v is too short, because an item that is enqueued again after its removal %s: use %v or more", l.Keep, fate, least)
 		wrong.Check(!rule.Accepted || !c.Confirms(rule.Lane), at+".remove",
 			"accepted can't be used while reconcile.enabled is true. It would remove items that the provider's sums "+
 				"haven't confirmed, which you may need to check: use confirmed")

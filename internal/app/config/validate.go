@@ -118,7 +118,7 @@ func (c *Config) validateUsage(wrong *setting.Problems) {
 	wrong.Add("usage.comparison", c.Usage.Comparison.Validate())
 	checkError(wrong, "usage.unbilled.free", freeusage.Answers(c.Usage.Unbilled.Free).Validate())
 	wrong.Check(c.Usage.CustomersQuery == "" || c.Usage.CustomersFrom == "", "usage.customers_query",
-		"is set besides usage.customers_from: keep one of them")
+		"can't be used together with usage.customers_from: keep one of them")
 	wrong.Check(c.Usage.KeepWindows >= 36*24*time.Hour, "usage.keep_windows",
 		"%v: need 864h (36 days) or more, since Stripe takes usage of the last 35 days, "+
 			"and weir needs its sums of those days to bill late usage", c.Usage.KeepWindows)

@@ -29,7 +29,8 @@ func (c *Config) Warnings() []string {
 	c.warnSQL(warn)
 	warnFile("http.console.key_file", c.HTTP.Console.KeyFile, warn)
 	if c.Replication.MaxRetainedWAL == 0 {
-		warn("replication.max_retained_wal", "is off: while nobody reads the slot, the server keeps all its WAL, until its disk is full, unless max_slot_wal_keep_size is set")
+		warn("replication.max_retained_wal", "is off: while no relay reads the replication slot, Postgres keeps all its WAL, "+
+			"until its disk is full. Set a size here, or set max_slot_wal_keep_size in Postgres")
 	}
 	if host, _, err := net.SplitHostPort(c.HTTP.Listen); err == nil && !setting.Loopback(host) {
 		warn("http.listen", "other machines can reach %s without a password: only allow this in a network that you trust", c.HTTP.Listen)
@@ -43,7 +44,8 @@ func (c *Config) Warnings() []string {
 	}
 	c.warnTableOrder(warn)
 	if need := len(c.Lanes) + 2; c.Database.PoolSize < need {
-		warn("database.pool_size", "%d is too small for %s, which would wait for each other: use at least %d", c.Database.PoolSize, units.Plural(len(c.Lanes), "lane"), need)
+		warn("database.pool_size", "%d is too small for %s, which would wait for each other's connections: use at least %d",
+			c.Database.PoolSize, units.Plural(len(c.Lanes), "lane"), need)
 	}
 	return out
 }
@@ -51,7 +53,8 @@ func (c *Config) Warnings() []string {
 func (c *Config) warnLane(name string, l *Lane, warn warner) {
 	at := "lanes." + name
 	if l.Type == "null" {
-		warn(at+".type", "is null: items are accepted without being sent, and never billed")
+		warn(at+".type", "is null: items are accepted without being sent, and never billed. "+
+			"Choose another type, unless you mean to discard them")
 	}
 	section := at + "." + l.Type
 	for _, s := range c.settings {
@@ -61,7 +64,8 @@ func (c *Config) warnLane(name string, l *Lane, warn warner) {
 		}
 	}
 	if timeout := c.timeout(name); c.Relay.ShutdownGrace < timeout {
-		warn("relay.shutdown_grace", "%v is shorter than %s.timeout (%v): a shutdown may interrupt a call, whose item then waits until its lease ends",
+		warn("relay.shutdown_grace", "%v is shorter than %s.timeout (%v): a shutdown may interrupt a call, "+
+			"whose item is then delayed until policy.lease has passed. Make the grace at least as long as the timeout",
 			units.Duration(c.Relay.ShutdownGrace), section, units.Duration(timeout))
 	}
 	if d, ok := l.Settings.(exporter.Doubtful); ok {

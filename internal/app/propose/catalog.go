@@ -104,7 +104,7 @@ SELECT c.relname::text, c.oid::regclass::text, c.relkind = 'p', parts, live::flo
  ORDER BY nspname <> 'public', length(c.relname), 2`
 
 func readCatalog(ctx context.Context, db *connect.Pool) (catalog, error) {
-	tables, err := fetch.Structs[table](ctx, db, "read the tables", catalogSQL)
+	tables, err := fetch.Structs[table](ctx, db, "list the database's tables", catalogSQL)
 	c := catalog{db: db}
 	named := map[string][]*table{} // by each ending of their names: Django's app_account is an account
 	bySQL := map[string]*table{}

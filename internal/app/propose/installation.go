@@ -37,5 +37,5 @@ func (in Installation) Bills(ctx context.Context, db fetch.DB, name string) (boo
 	if !in.migrated {
 		return false, nil
 	}
-	return fetch.Value[bool](ctx, db, "look at the meters", `SELECT weir.bills('', $1, now())`, name)
+	return fetch.Value[bool](ctx, db, "check whether weir already bills the meter", `SELECT weir.bills('', $1, now())`, name)
 }

@@ -28,7 +28,8 @@ func (p *Proposal) findMeters(ctx context.Context, c catalog) error {
 	for i, m := range p.Meters {
 		p.Meters[i].Value = p.table.sqlOf(m.Value)
 		if aggregate := p.AggregateOf(m); aggregate != "sum" && p.Until == "" && m.Value == "1" {
-			return action.Inputf("the %s of rows with the value 1 is always 1. %s", aggregate, forLevels)
+			return action.Inputf("a meter has the value 1 in every row, so its aggregate %q is always 1. %s",
+				aggregate, forLevels)
 		}
 	}
 	if len(p.Meters) > 0 {
@@ -202,8 +203,8 @@ func (c *column) hasDebits() bool { return c.negative > c.filled/2 }
 // noteCredits warns of a ledger, where not every entry is a use.
 func (p *Proposal) noteCredits(quantities []*column) {
 	if debits := first(quantities, (*column).hasDebits); debits != nil {
-		p.Note("%s is mostly negative, so only negative values count as usage. Positive ones refund nothing.",
-			debits.Name)
+		p.Note("%s is mostly negative, as in a ledger of credits, so only negative values count as usage. "+
+			"Rows with a positive value are neither billed nor refunded.", debits.Name)
 	} else if creditsTable.MatchString(p.table.noun()) && p.Where == "" && !p.counters() {
 		p.Note("If %s also has purchases or grants, leave them out with --where. Usage must have a positive value.", p.Table)
 	}
@@ -231,13 +232,13 @@ func (p *Proposal) guessMetersOfKinds(ctx context.Context, c catalog, kind, quan
 		kinds = slices.DeleteFunc(kinds, func(k string) bool { return creditKind.MatchString(words(k)) })
 	}
 	if len(kinds) == 0 || len(kinds) > maxKinds {
-		return fmt.Errorf(`the column %s of %s says what a row measures: give each meter as `+
-			`--meter "NAME=CASE %s WHEN 'KIND' THEN %s END"`, kind.Name, p.Table, kind.SQL, quantity.SQL)
+		return fmt.Errorf(`the column %s of %s says what a row measures, but weir can't guess the meters from it: `+
+			`give each meter as --meter "NAME=CASE %s WHEN 'KIND' THEN %s END"`, kind.Name, p.Table, kind.SQL, quantity.SQL)
 	}
 	for _, k := range kinds {
 		sql := "CASE " + kind.SQL + " WHEN " + literal(k) + " THEN " + quantity.SQL + " END"
 		p.Meters = append(p.Meters, Meter{Name: words(k), Value: sql})
 	}
-	p.Note("Rows with any other %s aren't billed until you add a meter for them.", kind.Name)
+	p.Note("Rows with any other value in the column %s aren't billed until you add a meter for them.", kind.Name)
 	return nil
 }

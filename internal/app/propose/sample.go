@@ -42,7 +42,7 @@ func (c catalog) query(ctx context.Context, q query, columns ...any) error {
 		if _, err := tx.Exec(ctx, limitsSQL, q.zone); err != nil {
 			return err
 		}
-		return fetch.Rows(ctx, tx, "sample", q.sql, q.args...).One(columns...)
+		return fetch.Rows(ctx, tx, "read a sample of the rows", q.sql, q.args...).One(columns...)
 	})
 }
 

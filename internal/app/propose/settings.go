@@ -106,7 +106,7 @@ func (p *Proposal) describe(own *yaml.Node, m Meter, lane, small string) {
 		set(own, "lane", lane, "")
 	}
 	if p.OldJob == "yes" {
-		set(own, "shadow", "true", "count and compare, but send nothing until weir usage cutover")
+		set(own, "shadow", "true", "count the usage for comparison, but send nothing until you run weir usage cutover")
 	}
 	aggregate := p.AggregateOf(m)
 	if p.OldJob == "no" && p.Since != "" {

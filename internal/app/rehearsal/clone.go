@@ -21,7 +21,7 @@ import (
 // send from the copy if they would from the original. Nobody may stay connected to the original meanwhile.
 func Clone(ctx context.Context, c *config.Config, name string, log *slog.Logger) (string, error) {
 	if name == "" || len(name) > 63 {
-		return "", errors.New("the name of a database has 1 to 63 bytes")
+		return "", errors.New("the name of a database must have 1 to 63 bytes")
 	}
 	from := c.Database.URL.Reveal()
 	var original, history string

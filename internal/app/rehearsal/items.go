@@ -89,8 +89,8 @@ func whyUnreadable(it *machine.Item) string {
 func (b *Bill) checkOutboxTables(ctx context.Context, db *admin.Database) error {
 	const heldSQL = `SELECT subscription, key, error FROM weir.held_rows WHERE NOT locked ORDER BY 1, 2`
 	var name, key, why string
-	return fetch.Rows(ctx, db, "read the held rows", heldSQL).Each([]any{&name, &key, &why}, func() error {
-		b.lacks("row %s of subscription %s can't become an item: %s", key, name, why)
+	return fetch.Rows(ctx, db, "read the rows that couldn't become items", heldSQL).Each([]any{&name, &key, &why}, func() error {
+		b.lacks("row %s of the table behind subscriptions.%s can't become an item: %s", key, name, why)
 		return nil
 	})
 }

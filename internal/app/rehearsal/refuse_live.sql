@@ -22,9 +22,9 @@ BEGIN
     LOOP
         EXECUTE format('SELECT EXISTS (SELECT FROM %s t WHERE %s)', place.relation, place.sign) INTO live;
         IF live THEN
-            RAISE EXCEPTION '% is no test database, so nothing was changed: % shows live billing. '
+            RAISE EXCEPTION '% is no test database, so nothing was changed: the table % has signs of live billing. '
                             'Use another database for tests. If this one has only test data, drop it and create it '
-                            'again, and then use the mode test in items and settings',
+                            'again, and then use only the mode ''test'' in items and settings',
                             current_database(), place.relation
                 USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;

@@ -52,8 +52,8 @@ func refuseLive(ctx context.Context, db machine.DB, c *config.Config) error {
 	}
 	other, err := fetch.Values[string](ctx, db, "look for usage that was sent", sentElsewhereSQL, testing)
 	if len(other) > 0 {
-		return fmt.Errorf("lane %s has sent usage and has no test mode, so nothing was changed: "+
-			"if this is a test database, drop it and create it again", other[0])
+		return fmt.Errorf("lane %s has sent usage to a destination without a test mode, which may have been real billing, "+
+			"so nothing was changed: if this is a test database, drop it and create it again", other[0])
 	}
 	if pgerr.Is(err, "42P01") { // there is no schema yet
 		return nil

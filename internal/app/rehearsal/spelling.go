@@ -47,7 +47,7 @@ func (b *Bill) checkDimensions(ctx context.Context, db *admin.Database) error {
 	found, err := count.FindMisnamedDimensions(ctx, db, db.Settings.Usage.Meters)
 	for _, e := range found {
 		if !misspells(e.Misnamed) {
-			db.Logger.Warn("usage lacks a dimension, and has a key that its meter doesn't know",
+			db.Logger.Warn("usage lacks a dimension, and has a JSON key that its meter doesn't know: check the spelling",
 				"meter", e.Meter, "dimension", e.Dimension, "unknown_key", e.Key)
 			continue
 		}

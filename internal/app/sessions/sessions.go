@@ -73,7 +73,7 @@ func (s *Open) Has(ctx context.Context, cookie string) (bool, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, sessionWait)
 	defer cancel()
-	return fetch.Value[bool](ctx, s.read, "look up the session",
+	return fetch.Value[bool](ctx, s.read, "look up the console's sign-in session",
 		`SELECT EXISTS (SELECT FROM weir.sessions WHERE digest = $1)`, digestOf(cookie))
 }
 

@@ -15,13 +15,13 @@ func Client(ca, certificate string) (*tls.Config, error) {
 	if ca != "" {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
-			return nil, errors.New("has no certificate: use the authority's, as PEM")
+			return nil, errors.New("has no certificate: give that of the certificate authority, as PEM")
 		}
 	}
 	if certificate != "" {
 		own, err := tls.X509KeyPair([]byte(certificate), []byte(certificate))
 		if err != nil {
-			return nil, errors.New("needs a certificate and its key: put both into one text, as PEM")
+			return nil, errors.New("needs a certificate and its private key: put both into one text, as PEM")
 		}
 		config.Certificates = []tls.Certificate{own}
 	}

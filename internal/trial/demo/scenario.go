@@ -54,7 +54,7 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	go func() { produced <- d.producer.run(ctx, d.pool, d.options.Rate) }()
 	err = d.relay.Await(ctx, func() (bool, error) { return d.billed() >= len(d.producer.items)/2, nil })
 	if err != nil {
-		return nil, fmt.Errorf("wait for the first half: %w", err)
+		return nil, fmt.Errorf("wait for the first half of the records: %w", err)
 	}
 
 	d.step("the relay is killed with SIGKILL")
@@ -82,7 +82,7 @@ func (d *Demo) Run(ctx context.Context) (*Report, error) {
 	report.Usage = usage
 	report.UsageToSend = usageToSend
 	if report.Evidence, err = d.evidence(ctx); err != nil {
-		return nil, fmt.Errorf("evidence: %w", err)
+		return nil, fmt.Errorf("compare weir's records with the sandbox's: %w", err)
 	}
 	if report.Invoices, err = d.invoices(ctx); err != nil {
 		return nil, fmt.Errorf("invoices: %w", err)

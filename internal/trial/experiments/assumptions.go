@@ -44,7 +44,7 @@ const (
 var assumptions = []assumption{
 	{
 		name:   "meter",
-		claim:  "A new meter has the formula and the keys that weir asks for",
+		claim:  "A new meter has the formula and the payload keys that weir asks for",
 		judge:  judgeMeter,
 		effect: "weir would quarantine the usage of the meters that it creates, so none of it would be billed.",
 	},
@@ -144,25 +144,25 @@ var assumptions = []assumption{
 		claim: "An event for an unknown customer is refused, or named in an error report",
 		judge: func(o *observation) finding { return o.refusedOrReported(o.noCustomer) },
 		effect: "Such usage would stay unbilled while its item looks delivered. " +
-			"Only the comparison with Stripe's sums would show it, so keep reconciling on.",
+			"Only the comparison with Stripe's sums would show it, so keep reconcile.enabled set to true.",
 	},
 	{
 		name:   batchCounted,
-		claim:  "The stream takes a batch of 100 events in test mode, and each counts",
+		claim:  "The meter event stream takes a batch of 100 events in test mode, and each counts",
 		needs:  hourKept,
 		judge:  judgeBatch,
 		effect: "Usage that takes the stream could be lost, or billed wrongly. Set stream: false.",
 	},
 	{
 		name:   batchRepeatIgnored,
-		claim:  "An event that is repeated on the stream counts once",
+		claim:  "An event that is repeated on the meter event stream counts once",
 		needs:  batchCounted,
 		judge:  judgeStreamRepeat,
 		effect: "A retry could bill a batch twice, or lose its new events. Set stream: false.",
 	},
 	{
 		name:   "stream_mixed",
-		claim:  "A bad event on the stream doesn't harm the rest of its batch",
+		claim:  "A bad event on the meter event stream doesn't harm the rest of its batch",
 		needs:  batchCounted,
 		judge:  judgeMixedBatch,
 		effect: "One unknown customer could leave other customers' usage unbilled. Set stream: false.",
@@ -172,11 +172,11 @@ var assumptions = []assumption{
 		claim: "An error report names the bad event of a batch",
 		judge: judgeBatchReport,
 		effect: "Usage that the stream drops would stay unbilled while its item looks delivered. " +
-			"Only the comparison with Stripe's sums would show which, so keep reconciling on.",
+			"Only the comparison with Stripe's sums would show which, so keep reconcile.enabled set to true.",
 	},
 	{
 		name:  "stream_after_single",
-		claim: "An event of a single call counts once if it is repeated on the stream",
+		claim: "An event of a single call counts once if it is repeated on the meter event stream",
 		needs: batchRepeatIgnored,
 		judge: judgeOtherRoute,
 		effect: "The bill stays right: weir repeats an item only by the route that it took first, " +
@@ -194,7 +194,7 @@ var assumptions = []assumption{
 	},
 	{
 		name:  "stream_zero",
-		claim: "The stream takes the value 0 without an error",
+		claim: "The meter event stream takes the value 0 without an error",
 		needs: batchCounted,
 		judge: judgeStreamZero,
 		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
@@ -204,7 +204,7 @@ var assumptions = []assumption{
 	},
 	{
 		name:  "stream_negative",
-		claim: "A negative value on the stream lowers the sum",
+		claim: "A negative value on the meter event stream lowers the sum",
 		needs: negativeCounted,
 		judge: func(o *observation) finding { return o.streamedValue(streamNegativeHour, "5", "7", o.streamNegative) },
 		effect: "By default, the bill stays right: such an event goes as a single call. With stream: true, " +
@@ -214,7 +214,7 @@ var assumptions = []assumption{
 	},
 	{
 		name:  "stream_fraction",
-		claim: "A value with decimals on the stream counts exactly",
+		claim: "A value with decimals on the meter event stream counts exactly",
 		needs: fractionKept,
 		judge: func(o *observation) finding {
 			return o.streamedValue(streamFractionHour, "2.25", "2.25", o.streamFraction)

@@ -67,7 +67,7 @@ func (x *experiment) run(ctx context.Context) error {
 	if !x.seen.first.accepted() || ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	x.config.Progress("Sending the cases.")
+	x.config.Progress("Sending the test events.")
 	x.sendUsage(ctx)
 	x.sendRefusable(ctx)
 	x.sendBatches(ctx)

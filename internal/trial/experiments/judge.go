@@ -47,7 +47,7 @@ func notYet(format string, args ...any) finding {
 func notReached() finding { return notChecked("The test ended before this step.") }
 
 func restsOn(name string) finding {
-	f := notChecked("It can only be checked if %q holds.", name)
+	f := notChecked("It can only be checked if the assumption %q holds.", name)
 	f.restsOn = name
 	return f
 }
@@ -113,7 +113,7 @@ func unanswered(d delivery) (f finding, none bool) {
 func refusedKey(d delivery) finding {
 	switch {
 	case d.status != http.StatusForbidden:
-		return notChecked("Stripe refused the key: check that it is still valid. %s", d.Detail)
+		return notChecked("Stripe refused the API key: check that it is still valid. %s", d.Detail)
 	case d.item.SubjectKind == payload.Adjustment:
 		return excused("The key needs the permission to write meter event adjustments. %s", d.Detail)
 	}
@@ -240,7 +240,7 @@ func judgeMeter(o *observation) finding {
 		return differs("Its formula is %q instead of sum.", o.meter.Formula)
 	}
 	if o.meter.CustomerKey == "" || o.meter.ValueKey == "" {
-		return notChecked("Stripe's reply doesn't name the meter's keys.")
+		return notChecked("Stripe's reply doesn't name the meter's payload keys.")
 	}
 	return holds()
 }
@@ -277,7 +277,8 @@ func judgeRepeatReply(o *observation) finding {
 		return holds()
 	}
 	f := differs("Stripe accepted the repeat like a new event.")
-	f.effect = `The bill is right if "repeat" holds. But weir couldn't notice that another copy of the database sends the same items.`
+	f.effect = `The bill is right if the assumption "repeat" holds. ` +
+		"But weir couldn't notice that another copy of the database sends the same items."
 	return f
 }
 
@@ -409,7 +410,7 @@ func probePassed(p probe, next delivery) finding {
 		return holds()
 	}
 	if _, none := unanswered(next); none {
-		return notChecked("It failed, but no later event shows that Stripe worked: %v", p.err)
+		return notChecked("The request failed, but Stripe may have been down, since no later event shows that it worked: %v", p.err)
 	}
 	return differs("Stripe takes events, but the check fails: %v", p.err)
 }

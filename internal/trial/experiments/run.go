@@ -131,7 +131,8 @@ func (c *Check) create(ctx context.Context) error {
 		return withPermission(err, "write meters")
 	}
 	if x.seen.meter.Live {
-		return errors.New("the reply comes from live mode, although the key is for test mode: check the URL")
+		return errors.New("the reply comes from live mode, although the API key is for test mode: " +
+			"check the lane's setting stripe.url")
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func (r *Rig) putAtDistance(roundTrip time.Duration) error {
 	}
 	network, err := proxy.New(net.JoinHostPort(address.Hostname(), cmp.Or(address.Port(), "5432")))
 	if err != nil {
-		return fmt.Errorf("put Postgres at a distance: %w", err)
+		return fmt.Errorf("start the proxy that adds the delay of --distance: %w", err)
 	}
 	r.DeferFunc(network.Close)
 	network.SetDistance(roundTrip)

@@ -85,7 +85,7 @@ func (r *Rig) Vacuum(ctx context.Context) error {
 // addSettled inserts n accepted items. It acts as a replica, so the trigger doesn't stage them as pending;
 // the rows are as the trigger and an accept would have left them.
 func (r *Rig) addSettled(ctx context.Context, n int) error {
-	err := r.Exec(ctx, fmt.Sprintf("add %d settled items", n), fmt.Sprintf(`
+	err := r.Exec(ctx, fmt.Sprintf("add %d finished items", n), fmt.Sprintf(`
 DO $$ BEGIN
 SET LOCAL session_replication_role = replica;
 INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload)

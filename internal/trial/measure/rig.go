@@ -100,7 +100,7 @@ func SetUp(ctx context.Context, o Options) (_ *Rig, err error) {
 	if err := r.check(ctx); err != nil || o.Prefill <= 0 {
 		return r, err
 	}
-	r.Step("adding settled items")
+	r.Step("adding finished items")
 	return r, r.addSettled(ctx, o.Prefill)
 }
 
@@ -229,7 +229,7 @@ func (r *Rig) Launch(ctx context.Context, c RelaySettings) (*process.Relay, erro
 	// Each turn has a lane of its own to the same sandbox, which a relay would take for a renamed one.
 	lane := cmp.Or(c.Name, WeirLane)
 	const forget = `DELETE FROM weir.lane_facts WHERE exporter = ANY ($1) AND exporter <> $2`
-	if err := r.Exec(ctx, "forget the lanes of earlier turns", forget, r.lanes, lane); err != nil {
+	if err := r.Exec(ctx, "clean up after the earlier measurements", forget, r.lanes, lane); err != nil {
 		return nil, err
 	}
 	r.lanes = append(r.lanes, lane)

@@ -241,9 +241,9 @@ const longestEvery = 5 * time.Minute
 func (o SoakOptions) check() error {
 	switch {
 	case soakWays[o.Way] == "":
-		return fmt.Errorf("there is no way %q: use one of %q", o.Way, slices.Sorted(maps.Keys(soakWays)))
+		return fmt.Errorf("there is no --way %q: use one of %q", o.Way, slices.Sorted(maps.Keys(soakWays)))
 	case !slices.Contains(machine.Orders, machine.Order(o.Order)):
-		return fmt.Errorf("there is no order %q: use one of %q", o.Order, machine.Orders)
+		return fmt.Errorf("there is no --order %q: use one of %q", o.Order, machine.Orders)
 	case o.Provider != "stripe" && o.Provider != "metronome":
 		return fmt.Errorf("there is no provider %q: use stripe or metronome", o.Provider)
 	case o.Stream && (o.toWebhook() || o.Provider != "stripe"):
@@ -443,7 +443,7 @@ func MeasureMemory(ctx context.Context, o MemoryOptions) (_ *Memory, err error) 
 
 // hold waits until the relay has read all of the log, and then for d. It returns the most memory that the relay has had.
 func (r *Rig) hold(ctx context.Context, relay *process.Relay, d time.Duration) (int64, error) {
-	r.Step(fmt.Sprintf("watching it for %s", units.Duration(d)))
+	r.Step(fmt.Sprintf("watching the relay for %s", units.Duration(d)))
 	err := relay.Await(ctx, func() (bool, error) {
 		s, err := relay.Status(ctx)
 		return err == nil && s.Stream.Mode == "streaming" && s.Stream.LagBytes == 0, nil

@@ -69,7 +69,7 @@ func MeasureYears(ctx context.Context, o YearsOptions) (*Years, error) {
 		return nil, errors.New("weir bench years fills two databases of its own: leave out --database-url")
 	}
 	if o.Items < 1000 {
-		return nil, fmt.Errorf("a year of %d items is too little: take 1,000 or more", o.Items)
+		return nil, fmt.Errorf("a year of %d items is too little to measure: set --items to 1000 or more", o.Items)
 	}
 	o.Default(map[string]string{"fsync": "off", "full_page_writes": "off", "autovacuum": "off", "max_wal_size": "1GB"})
 	y := &Years{Unconfirmed: o.Unconfirmed, Goal: 1.5}
@@ -141,7 +141,7 @@ func (r *Rig) age(ctx context.Context, c RelaySettings, years int, o YearsOption
 		return b, err
 	}
 	defer db.Close(ctx)
-	r.Step("adding the history")
+	r.Step("adding the past years' data")
 	if err := addHistory(ctx, db, years, o); err != nil {
 		return b, err
 	}
@@ -152,7 +152,7 @@ func (r *Rig) age(ctx context.Context, c RelaySettings, years int, o YearsOption
 	if _, err := retention.Pack(ctx, db, "stripe"); err != nil {
 		return b, err
 	}
-	r.Step("letting the relay read it for the first time")
+	r.Step("letting the relay read the data for the first time")
 	if _, err := audit.Items(ctx, db, 1000*time.Hour, false); err != nil {
 		return b, err
 	}
@@ -214,7 +214,7 @@ func (r *Rig) fire(ctx context.Context, c RelaySettings, t timers) (map[string]i
 		if err != nil || time.Since(worked) < quietFor {
 			return false, err
 		}
-		return fetch.Value[bool](ctx, r.Pool, "read the timers", `SELECT (`+restedSQL+`) AND `+t.done, began)
+		return fetch.Value[bool](ctx, r.Pool, "check whether the relay's background jobs are done", `SELECT (`+restedSQL+`) AND `+t.done, began)
 	})
 	if err := errors.Join(err, relay.Stop()); err != nil {
 		return nil, err

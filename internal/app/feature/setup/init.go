@@ -87,8 +87,8 @@ finds new rows), add --convert.`,
 	c.StringVar(&given.Final, "final", "", "`condition` that a row meets once it is complete; it is added to --where")
 	c.StringVar(&given.Since, "since", "", "also count the existing rows from this `time` on, such as 2026-03-01")
 	c.StringVar(&given.WriteOff, "write-off-up-to", "",
-		"largest `quantity` of late usage to write off if no invoice can bill it (default: 10 to 100 typical rows, "+
-			"or 1 to 10 levels)")
+		"largest `quantity` of late usage to write off if no invoice can bill it (default: the usage of 10 to 100 "+
+			"typical rows, or of 1 to 10 for levels such as seats)")
 	c.StringVar(&given.Unprorated, "unprorated", "",
 		"`choice` for usage that Stripe drops when a price changes without proration: waive, carry or ask (default: "+
 			"waive up to 500 cents)")
@@ -161,7 +161,7 @@ func run(ctx context.Context, a *kit.App, given propose.Answers, apply bool) err
 	stripe := s.provider == provider.Stripe.Name
 	choose := func(choice *string, change, otherwise string) {
 		if *choice == "" && !apply && len(s.settings.Usage.Meters) == 0 && stripe {
-			switch ask(ctx, "If you "+change+", Stripe doesn't bill the usage so far. Do you mean to waive that usage?") {
+			switch ask(ctx, "If you "+change+", Stripe leaves some usage unbilled. Do you mean to waive that usage?") {
 			case "yes":
 				*choice = "waive"
 			case "no":

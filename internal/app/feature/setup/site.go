@@ -246,7 +246,7 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 		return err
 	}
 	p.Applied = true
-	w.Say("New rows of %s count from now on.", p.Table)
+	w.Say("From now on, weir records new rows of %s as usage.", p.Table)
 	if len(p.Unsure) > 0 {
 		w.Say("Check the guesses marked Unsure above before you run weir. "+
 			"To correct one, edit %s and run weir migrate up.", s.file)
@@ -262,7 +262,8 @@ func (s *site) apply(ctx context.Context, w kit.Text, p *propose.Proposal) error
 		w.Say("Next: weir run. It counts the usage, but sends nothing yet. docs/billing/cutover.md shows how to compare " +
 			"weir's numbers with your job's, and how to switch over.")
 	case s.keyless:
-		w.Say("Next: give weir your API key for %s, and run weir usage meters --apply and weir run.", s.provider)
+		w.Say("Next: put your API key for %s in %s.\nThen run weir usage meters --apply and weir run.",
+			s.provider, s.settings.KeyPlaces(s.lane))
 	default:
 		var said strings.Builder
 		if err := a.Call(ctx, &said, "usage", "meters", "--apply"); err != nil {

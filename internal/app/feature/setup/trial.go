@@ -51,7 +51,7 @@ func showTrial(w kit.Text, p *propose.Proposal) {
 	}
 	t.PrintBetween("", "")
 	if trial.LeftOut > 0 {
-		w.Say("The condition leaves out %s.", rowCount(trial.LeftOut))
+		w.Say("The condition leaves out %s, which wouldn't be billed.", rowCount(trial.LeftOut))
 	}
 	showRowsWithoutCustomer(w, p)
 	if trial.Warning != "" {
