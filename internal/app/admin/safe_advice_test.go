@@ -12,7 +12,7 @@ import (
 
 // weir can't see what a person enters elsewhere, or under a new identity. So such advice must say when not to.
 func TestAdviceThatBillsSaysWhenNotTo(t *testing.T) {
-	enters := regexp.MustCompile(`(?i)by hand|outside of weir|record (it|the usage)|enqueue (it|the)|insert (only )?the (invalid )?rows|a correction|refund`)
+	enters := regexp.MustCompile(`(?i)by hand|outside of weir|record (it|the usage|again)|enqueue (it|the)|insert corrected|a correction|refund`)
 	limits := regexp.MustCompile(`(?i)unless|only (if|what)|already`)
 	all := map[string]string{}
 	for _, code := range Codes() {

@@ -4,7 +4,7 @@ import "strings"
 
 func doctorOnWorkers(s *scene) {
 	s.setUp()
-	const well = "usage commits with your rows"
+	const well = "usage commits in the same transaction as your rows"
 	s.weir(0, "weir doctor", well)
 
 	const distribute = `SELECT create_distributed_function('weir_citus.record_usage_here'::regproc::regprocedure, '$1', `
@@ -61,6 +61,6 @@ func onCoordinator(s *scene) {
 	s.weir(3, "weir doctor", "Citus manages weir.inbox")
 
 	s.coordinator.exec(`DROP SCHEMA weir CASCADE`)
-	s.weir(1, "weir migrate up", "list its workers")
+	s.weir(1, "weir migrate up", "List its workers")
 	s.coordinator.wants(`SELECT to_regnamespace('weir')`, "")
 }

@@ -46,7 +46,7 @@ func TestRefusals(t *testing.T) {
 		"slot":            {text: "replication: {slot: My-Slot}\n", want: []string{"replication.slot"}},
 		"status":          {text: "replication: {status_interval: 15s}\n", want: []string{"more than half of replication.wal_sender_timeout (20s)"}}, // the server would drop the stream
 		"cap below base":  {text: "policy: {backoff_base: 1h}\n", want: []string{"policy.backoff_max: 15m is below policy.backoff_base (1h)"}},
-		"cap and horizon": {text: "policy: {backoff_max: 20h}\n", want: []string{"policy.backoff_max", "reaches policy.horizon (23h)"}},
+		"cap and horizon": {text: "policy: {backoff_max: 20h}\n", want: []string{"policy.backoff_max", "must be less than policy.horizon (23h)"}},
 		"keep windows":    {text: "usage: {keep_windows: 30d}\n", want: []string{"usage.keep_windows", "36 days"}},
 		"horizon":         {text: "policy: {horizon: 23h59m}\n", want: []string{"policy.horizon", "add up to 24h or more"}},
 		"lane's horizon":  {text: "lanes: {a: {horizon: 25h}}\n", want: []string{"lanes.a.horizon: 25h and policy.lease (2m) add up to 24h or more"}},

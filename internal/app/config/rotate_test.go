@@ -49,7 +49,7 @@ func TestRotating(t *testing.T) {
 			{"rk_live_bbbbbbbbbbbbbbbb\n", "rk_live_bbbbbbbbbbbbbbbb", "rk_live_…bbbb", 0o600},
 			{"rk_live_eeeeeeeeeeeeeeee", "rk_live_bbbbbbbbbbbbbbbb", "others may write to", 0o602},
 			{"", "rk_live_bbbbbbbbbbbbbbbb", "is empty", 0o600},
-			{"rk_test_cccccccccccccccc", "rk_live_bbbbbbbbbbbbbbbb", "other mode", 0o600},
+			{"rk_test_cccccccccccccccc", "rk_live_bbbbbbbbbbbbbbbb", "another mode", 0o600},
 			{"rk_live_dddddddddddddddd", "rk_live_dddddddddddddddd", "rk_live_…dddd", 0o600},
 		} {
 			before := key.Reveal()

@@ -20,7 +20,7 @@ func TestWarnings(t *testing.T) {
 		"without effect":  {"lanes: {a: {type: null, stripe: {concurrency: 3}}}", "lanes.a.stripe.concurrency: has no effect"},
 		"short grace":     {"relay: {shutdown_grace: 5s}", "relay.shutdown_grace: 5s is shorter"},
 		"rate":            {"lanes: {stripe: {stripe: {key: sk_test_aaaaaaaaaaaa, rate: 30}}}", "lanes.stripe.stripe.rate: 30"},
-		"stream, test":    {"lanes: {stripe: {stripe: {key: sk_test_aaaaaaaaaaaa, stream: true}}}", "lanes.stripe.stripe.stream: is on with a test key"},
+		"stream, test":    {"lanes: {stripe: {stripe: {key: sk_test_aaaaaaaaaaaa, stream: true}}}", "lanes.stripe.stripe.stream: is on with a test API key"},
 		"stream's rate":   {"lanes: {stripe: {stripe: {key: sk_live_aaaaaaaaaaaa, stream: true, rate: 10001}}}", "more than Stripe allows this key (10000"},
 		"key in file":     {"lanes: {stripe: {stripe: {key: sk_test_aaaaaaaaaaaa}}}", "lanes.stripe.stripe.key: is in the configuration file"},
 		"few connections": {"database: {pool_size: 2}", "database.pool_size: 2 is too small for 1 lane"},

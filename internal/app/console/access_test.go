@@ -123,7 +123,7 @@ func TestSessionsFollowTheFileOfUsers(t *testing.T) {
 	defer stream.Body.Close()
 
 	saveFile(t, file, "oncall operate short")
-	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(s.log.String(), "the old ones stay in use") })
+	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(s.log.String(), "the old list stays in use") })
 	me.get("/keys").is(200)
 
 	saveFile(t, file, "support operate "+readerToken)

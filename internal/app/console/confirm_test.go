@@ -28,7 +28,7 @@ func TestAllThatMatchAndTheTickedOnes(t *testing.T) {
 	done := s.post(ticked.Path, "reason", "meter reactivated").has("12 items requeued.")
 	s.linked(done, "Where the items are now").lists(queue.listed()...)
 	s.counts(12, pendingItems)
-	s.post(all.Path, "reason", "meter reactivated").has("400 items requeued. 12 had moved")
+	s.post(all.Path, "reason", "meter reactivated").has("400 items requeued, and 12 skipped.")
 	s.counts(412, pendingItems)
 }
 
@@ -51,12 +51,12 @@ func TestConfirmationIsFenced(t *testing.T) {
 	s.byShell(admin.Requeue, "4")
 	s.stage(2, "a", "meter_inactive")
 	s.post(preview.Path, "reason", "meter\r\nreactivated").lists(2, 3, 4).
-		has("7 items requeued. 3 had moved", "2 abandoned 3 abandoned 4 pending", "Previewed by support", "Confirmed by oncall")
+		has("7 items requeued, and 3 skipped.", "2 abandoned 3 abandoned 4 pending", "Previewed by support", "Confirmed by oncall")
 	s.post(preview.Path, "reason", "once more").has(confirmedBefore, "oncall confirmed it first", "7 done", "Why meter reactivated")
 	s.get("/queue").lists(12, 11)
 	s.counts(7, `weir.operations WHERE actor = 'oncall'`)
 
-	record := s.get("/operations").lists(3, 2, 1).has("13 asked for, 10 done, 3 left", "oncall support previewed requeue quarantined → pending")
+	record := s.get("/operations").lists(3, 2, 1).has("13 asked for, 10 done, 3 skipped", "oncall support previewed requeue quarantined → pending")
 	s.linked(record, "CSV").has("support,oncall,requeue")
 	s.get("/operations?actor=support").lists(3)
 	s.get("/operations?item=2").lists(1)
@@ -162,7 +162,7 @@ func TestLateResendNeedsItsOwnTick(t *testing.T) {
 	s.doubt(1)
 	s.age(1, `first_attempt_at = now() - interval '25 hours'`)
 	preview := s.press(s.get("/items/1").has("can bill it twice"), "Preview: send again").has("I accept that 1 item may be billed twice")
-	s.post(preview.Path, "reason", "it never arrived").is(422).has("this needs your tick", "it never arrived")
+	s.post(preview.Path, "reason", "it never arrived").is(422).has("tick this box", "it never arrived")
 	s.counts(0, pendingItems)
 	s.post(preview.Path, "reason", "it never arrived", "twice", "on").has("1 item recovered.")
 	s.counts(1, pendingItems)

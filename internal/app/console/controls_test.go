@@ -82,7 +82,7 @@ INSERT INTO weir.edges (tenant_key, at) SELECT 't_a', date_trunc('second', now()
 func TestEachPageOfAPauseCanEndIt(t *testing.T) {
 	s := newStripeSite(t)
 	s.pauseWithUsage()
-	s.get("/queue").has("A person has paused a lane").lacks("must end")
+	s.get("/queue").has("A person has paused a lane").lacks("must be resumed")
 	var of string
 	for _, path := range []string{"/", "/lanes/stripe", "/queue"} {
 		of = s.get(path).find(`name="of" value="([^"]*)">Preview: resume`)

@@ -44,14 +44,14 @@ func TestWaitingItemNamesTheEarlierOne(t *testing.T) {
 			s.failEvent(1, 0)
 			s.failEvent(1, time.Hour)
 			const failure = "keeps failing with http_500: no such order (2 attempts so far)."
-			s.get("/items/1").has("It "+failure, "weir retry 1").lacks("Nothing:", "waits for item")
+			s.get("/items/1").has("It "+failure, "weir retry 1").lacks("Nothing to do", "waits for item")
 			for id := 2; id <= 5; id++ {
 				page := s.get(fmt.Sprint("/items/", id))
 				if id > waiting {
 					page.lacks("waits for item", "http_500")
 					continue
 				}
-				page.has(fmt.Sprintf("Item %d waits for item 1.", id), "Item 1 "+failure, "weir abandon 1", "Open item 1").lacks("Nothing:")
+				page.has(fmt.Sprintf("Item %d waits for item 1.", id), "Item 1 "+failure, "weir abandon 1", "Open item 1").lacks("Nothing to do")
 			}
 		})
 	}
@@ -59,8 +59,9 @@ func TestWaitingItemNamesTheEarlierOne(t *testing.T) {
 
 func TestRejectedItemBlocksOnlyALineThatStops(t *testing.T) {
 	for order, want := range map[machine.Order]string{
-		machine.StopTheLine: "Item 1 is rejected, and blocks the lane until a person settles it: Its destination refused it (http_400",
-		machine.PerKey:      "It waits for item 2, the first unsent item with the order key order-17. Item 2 hasn't failed.",
+		machine.StopTheLine: "Item 1 is rejected, and blocks the lane until somebody fixes or abandons it: " +
+			"The destination refused the request (http_400",
+		machine.PerKey: "It waits for item 2, the first unsent item with the order key order-17. Item 2 hasn't failed.",
 	} {
 		s := orderedLane(t, order)
 		s.must(s.store().Reject(t.Context(), []machine.Failure{{Ref: s.claimEvent(1), Code: "http_400"}}))

@@ -93,7 +93,7 @@ func TestDefinitionsOpenByKeyboard(t *testing.T) {
 	definitions := []struct{ id, text string }{
 		{"state-terms", "may or may not have arrived"},
 		{"flow-terms", "An item is one message for a destination"},
-		{"safe-terms", "Rows that weir has taken and can't account for"},
+		{"safe-terms", "Outbox rows that have no delivery state"},
 	}
 	for _, d := range definitions {
 		if strings.Contains(tab.Text(), d.text) {
@@ -125,7 +125,7 @@ func TestReplicationLagIsInSeconds(t *testing.T) {
 	p.reports(monitor.Report{})
 	p.db.Exec(t, `UPDATE weir.relays SET owner = 'relay-b'`)
 	stop := p.relay()
-	p.shows("/", "streams, leads", `Replication lag (at most )?[\d.,]+ ?s behind the WAL`)
+	p.shows("/", "leads: reads the WAL", `Replication lag (at most )?[\d.,]+ ?s behind the WAL`)
 
 	reports := func(stream monitor.Stream) { // this leader is later than the real one, which keeps the slot active
 		stream.Mode = "streaming"

@@ -56,7 +56,7 @@ func TestFreeRowsAreNotUnbilled(t *testing.T) {
 func TestPagesSayEachThingOnce(t *testing.T) {
 	s := newJobsSite(t)
 	text := func(path string) string { return textOf(s.get(path).find(`(?s)<main id="main">(.*)</main>`)) }
-	if queue := text("/queue"); strings.Count(queue, "the way a restore writes them") != 1 {
+	if queue := text("/queue"); strings.Count(queue, "the way a restore") != 1 {
 		t.Errorf("the queue should describe the problem once:\n%s", queue)
 	}
 	customer := text("/customer?q=a")

@@ -26,7 +26,7 @@ SELECT 't', ref, 'test', reason, jsonb_build_object('customer', 'cus_a', 'meter'
 INSERT INTO weir.periods (exporter, subscription, item, begins, ends, customer, meter, price, added, repriced, flexible, seen_at)
 VALUES ('stripe', 'sub', 'si', now() - interval '1 day', now() + interval '9 days', 'cus_a', 'm', 'p', now(), false, true, now())`)
 	preview("id=3").has("This would requeue 1 item and bill 5 seat_minutes.")
-	preview("id=4").has("and bill 6 seat_minutes, if the cause is gone.")
+	preview("id=4").has("and bill 6 seat_minutes, if the cause is fixed.")
 }
 
 func TestSettledItemsLeadToNoQueue(t *testing.T) {

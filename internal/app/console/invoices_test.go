@@ -41,7 +41,7 @@ func TestInvoicesSayWhatDiffersAndWhy(t *testing.T) {
 
 	p.line("in_3", "cus_3", 30, verdict.Result{Status: verdict.Differs, Expected: known(37), Difference: known(-7),
 		Causes: []verdict.Cause{{Code: verdict.Late, Quantity: decimal.NewFromInt(-7), Items: 3, Examples: []int64{41, 42}, Why: "accepted after the invoice was finalized"}}})
-	p.shows("/", `One thing needs you.* 1 invoice line differs from weir's number\.`, `\[invoice\]`, "See the lines")
+	p.shows("/", `One thing needs you.* 1 invoice line differs from the recorded usage\.`, `\[invoice\]`, "See the lines")
 	p.get("/invoices").has("1 equal, 1 different, 0 settled, 1 not compared", "differs: 7 too little invoiced", "7 accepted after the invoice was finalized (3 items:",
 		"not compared", "its price couldn't be fetched", "12,480 12,480 equal", "<script>alert(1)</script>")
 	p.get("/invoices?status=unsettled").has("in_3").lacks("in_2")

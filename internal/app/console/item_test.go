@@ -42,7 +42,7 @@ func (s *stripeSite) troubled() {
 func TestItemTellsItsWholeStory(t *testing.T) {
 	s := newStripeSite(t)
 	s.troubled()
-	p := s.get("/items/1").has("Item 1 is uncertain.", "2.5 seat_minutes of cus_Dk5", "safe for 18h", "within 18h", "may have got it more than once")
+	p := s.get("/items/1").has("Item 1 is uncertain.", "2.5 seat_minutes of cus_Dk5", "safe for another 18h", "within 18h", "may have got it more than once")
 	_, rest, _ := strings.Cut(p.Text, "What happened to it")
 	for _, step := range []string{"Enqueued", "billing: requeue", "ticket 4412; operation 1", "Attempt 1 has no outcome by relay-killed", "Attempt 2 failed after 200ms",
 		"Attempt 3 failed after 300ms", "2 more attempts", "Attempt 4 failed after 400ms", "Attempt 5 failed after 500ms", "Attempt 6 failed after 600ms", "Uncertain"} {

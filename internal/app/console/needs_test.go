@@ -3,6 +3,7 @@ package console
 import (
 	"testing"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
@@ -16,7 +17,7 @@ func TestRejectedMessagesAreSentAgain(t *testing.T) {
 	preview := p.site.press(p.get("/queue"), "Preview: replace 3").has("This would replace 3 items.", "Can it arrive twice? Not through weir").lacks("bill")
 	p.post(preview.Path, "reason", "deploy fixed").has("3 items replaced.")
 	p.post(preview.Path, "reason", "deploy fixed").has(confirmedBefore)
-	p.get("/items/1").has("Item 1 is replaced", "replaced by item 4")
+	p.get("/items/1").has("Item 1 was replaced", "replaced by item 4")
 	p.get("/items/6").has("replaces item 3")
 	p.get("/items/7").is(404)
 }
@@ -53,7 +54,7 @@ func TestUnreadPartIsNotTakenForNothing(t *testing.T) {
 	for path, table := range map[string]string{"/": "events", "/queue": "invoice_lines"} {
 		p.shows(path, "Nothing needs you")
 		p.db.Exec(t, `ALTER TABLE weir.`+table+` RENAME TO gone`)
-		p.get(path).has("This part couldn't be read", "can't be read in full").lacks("Nothing needs you")
+		p.get(path).has("This part couldn't be read", admin.Unread).lacks("Nothing needs you")
 		p.db.Exec(t, `ALTER TABLE weir.gone RENAME TO `+table)
 	}
 }
@@ -62,7 +63,7 @@ func TestSlotOfAnotherDatabaseIsNotShownAsOurs(t *testing.T) {
 	p, other := newPlant(t), pgtest.Migrated(t)
 	other.Exec(t, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, p.db.Name())
 	defer other.Exec(t, `SELECT pg_drop_replication_slot($1)`, p.db.Name())
-	p.get("/").has("belongs to database "+other.Name(), "there is no slot").lacks("nobody reads it")
+	p.get("/").has("belongs to database "+other.Name(), "there is no slot").lacks("nobody reads the slot")
 }
 
 func TestBadgeSaysThatItsNumberIsUnknown(t *testing.T) {

@@ -52,7 +52,7 @@ func TestLateConfirmationDoesNotSayDone(t *testing.T) {
 
 	late := s.post("/decisions", second...).has(confirmedBefore).lacks("is done", "1 done", "Done.")
 	late.find(`(ada confirmed it first, .*\d\d:\d\d)`)
-	s.get(late.find(`href="[^"]*(/controls)">look again`)).has("Nobody has paused a lane.")
+	s.get(late.find(`href="[^"]*(/controls)">see the current state`)).has("Nobody has paused a lane.")
 }
 
 func TestTwoConsolesConfirmAtOnce(t *testing.T) {
@@ -95,7 +95,7 @@ func TestWriteOffSaysWhichKindItIs(t *testing.T) {
 		p := newPlant(t)
 		p.owed("3")
 		of := p.get("/queue").find(`name="of" value="([^"]*)">Preview: write off as ` + button)
-		p.post("/decisions", "of", of).has("written off: " + kind).lacks("Say which")
+		p.post("/decisions", "of", of).has("written off: " + kind).lacks("Add --waived")
 		p.post("/decisions", p.confirmation("/decisions", of)...).has("Done.", "written off: "+kind)
 		var stored bool
 		p.ok(p.db.Pool().QueryRow(t.Context(), `SELECT strpos(l::text, $1) > 0 FROM weir.invoice_lines l`,

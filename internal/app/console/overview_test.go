@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/app/admin"
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/delivery/schedule"
@@ -28,8 +29,9 @@ func TestOverviewNamesExactlyTheOpenProblems(t *testing.T) {
 	p.shows("/", `No relay runs\.`, `\[stopped\]`)
 	stop := p.relay()
 	p.audit()
-	p.shows("/", `Usage flows\. Nothing needs you\. .*the provider's count isn't fully verified\.`, "Not verified: What Stripe has counted in lane eu: reconciling is off",
-		`\[\]`, "streams, leads", "New items 0/s", "Items sent 0/s")
+	p.shows("/", `Usage flows\. Nothing needs you\. .*the provider's count isn't fully verified\.`,
+		"Not verified: weir doesn't check what Stripe has counted in lane eu, because reconciling is off",
+		`\[\]`, "leads: reads the WAL", "New items 0/s", "Items sent 0/s")
 	p.commit(3, "ledger", "acme", "")
 	p.shows("/", "ledger sent 3 items", "ledger webhook 0 0 3 0 0 0 0", `Delay, ms p99( \d\d:\d\d — —)* \d\d:\d\d \d`)
 	p.shows("/lanes/ledger?span=24h", "last day: 3 accepted, 0 to be repeated")
@@ -54,13 +56,13 @@ VALUES ('eu', 'test', 'tokens', 'cus_1', date_bin('1 hour', now(), '2000-01-01Z'
 	p.looks("/", "/lanes/eu")
 
 	stop()
-	p.shows("/", `No relay runs\.`, "The last one was relay-a", "New items — ", "Items sent — ")
+	p.shows("/", `No relay runs\.`, "The last relay was relay-a", "New items — ", "Items sent — ")
 	p.shows("/lanes/eu", "No relay runs eu", "Items sent — ")
 	p.get("/?span=week").is(http.StatusBadRequest).has("week")
 	p.get("/lanes/nowhere").is(http.StatusNotFound)
 
 	p.db.Exec(t, `DROP TABLE weir.audits`)
-	p.get("/").is(http.StatusOK).has("This part couldn't be read", "What needs you can't be read in full", "Lost — ", "Preview: requeue 412")
+	p.get("/").is(http.StatusOK).has("This part couldn't be read", admin.Unread, "Lost — ", "Preview: requeue 412")
 }
 
 func TestLaneSaysWhyItStandsStill(t *testing.T) {
@@ -91,7 +93,7 @@ SELECT 'relay-' || n, '1', to_timestamp(n), now() + interval '1 day', '{"eu": {"
 	p.get("/lanes/eu").has("eu has a relay that hasn't reported")
 	report(1, monitor.Report{Stream: monitor.Stream{Mode: "creating"}},
 		monitor.LaneReport{Sent: 30, Isolated: 1, Longest: []schedule.Isolated{{Key: "cus_1 tokens", Code: "api_error"}}})
-	p.get("/lanes/eu").has("Items sent — ", "relay-1 sends 30/s", "relay-2 hasn't reported", "It holds 1 key apart", "cus_1 tokens", "api_error")
+	p.get("/lanes/eu").has("Items sent — ", "relay-1 sends 30/s", "relay-2 hasn't reported", "keep failing for 1 pair", "cus_1 tokens", "api_error")
 	report(2, monitor.Report{}, monitor.LaneReport{Sent: 12})
 	p.get("/lanes/eu").has("eu is sending.", "Items sent 42/s of 100/s allowed")
 	p.shows("/", "Nothing needs you", "Items sent 42/s", "New items — ", `\[polling\]`)
@@ -107,7 +109,7 @@ SELECT 'relay-' || n, '1', to_timestamp(n), now() + interval '1 day', '{"eu": {"
 func TestLostAndBilledTwice(t *testing.T) {
 	p := newPlant(t)
 	ctx, store := t.Context(), machine.NewStore(p.pool, machine.DefaultPolicy())
-	p.get("/").has("No recent audit tells", "Lost — ", "Billed twice — ")
+	p.get("/").has("hasn't checked recently whether any item is lost", "Lost — ", "Billed twice — ")
 	p.audit()
 
 	resend := func(after string) machine.Ref {
@@ -162,7 +164,7 @@ INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_versio
 VALUES ('t', 'a', 'stripe', 'test', '1', '{"customer": "nocus", "meter": "tokens", "value": "500", "timestamp": 1700000000}')`)
 	_, err := machine.NewStore(p.pool, machine.DefaultPolicy()).Accept(t.Context(), []machine.Acceptance{{Ref: p.claim(1).Ref()}})
 	p.ok(err)
-	p.get("/items/1").has("Nothing: the provider has accepted it")
+	p.get("/items/1").has("Nothing to do: the provider has accepted it")
 	p.db.Exec(t, `
 INSERT INTO weir.drifts (exporter, mode, meter, customer, hour, formula, expected, found, side, why, candidates, next_check_at)
 VALUES ('stripe', 'test', 'tokens', 'nocus', '2023-11-14 22:00Z', 'sum', 500, 0, 'unclear', 'No such customer', '[]', now())`)
@@ -171,7 +173,7 @@ VALUES ('stripe', 'test', 'tokens', 'nocus', '2023-11-14 22:00Z', 'sum', 500, 0,
 	p.get("/items/1").has("may have dropped it", "No such customer")
 
 	p.db.Exec(t, `UPDATE weir.drifts SET side = 'weir', found = 20`)
-	p.get("/items/1").has("but has 20 tokens")
+	p.get("/items/1").has("has counted 20 tokens")
 	p.db.Exec(t, `UPDATE weir.drifts SET side = 'unclear', found = 500`)
 	p.get("/reconcile").has("can't tell whether Stripe has the right usage for 1 hour")
 }
@@ -191,7 +193,7 @@ func TestPagesSayWhatHindersAnItem(t *testing.T) {
 	p.db.Exec(t, `SET LOCAL session_replication_role = replica;
 UPDATE weir.outbox SET inserted_at = now() - interval '3 hours';
 UPDATE weir.deliveries SET lease_expires_at = now() - interval '1 hour' WHERE id = 2`)
-	p.get("/items/2").has("waits for a relay to take it over", "Its lease has expired", "No relay runs.")
+	p.get("/items/2").has("waits for a relay to take it over", "its lease has expired", "No relay runs.")
 
 	p.reports(monitor.Report{Stream: monitor.Stream{Mode: "streaming"}})
 	p.get("/items/3").has("No relay runs its lane, strpie", "Preview: abandon")

@@ -159,7 +159,7 @@ func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 		t.Logf("the first item is %.0f pixels down", top)
 		return top
 	}
-	top := firstItem("If the name is mistyped")
+	top := firstItem("name is mistyped")
 	if top > phoneHeight {
 		t.Errorf("the first item is %.0f pixels down", top)
 	}
@@ -170,6 +170,6 @@ func TestFirstItemIsNearTheTopInABrowser(t *testing.T) {
 	}
 	shoot(tab, "queue-of-ten")
 	tab.ClickBeside("meter_unknown", "How to fix it")
-	tab.Wait("If the name is mistyped", "Preview: requeue 6")
+	tab.Wait("name is mistyped", "Preview: requeue 6")
 	shoot(tab, "queue-of-ten-open")
 }

@@ -24,7 +24,7 @@ func TestFiguresOfAMeterThatSendsEarly(t *testing.T) {
 	p.db.Exec(t, `
 INSERT INTO weir.rollups (minutes, at, lane, usage_rows, committed, sent, latency, answers)
 VALUES (1, date_trunc('minute', now()), '', 2400, 0, 0, '{}', '{}')`)
-	p.shows("/", `Usage rows counted [234]\d(\.\d)?/s`, "New items 0/s", "These times leave that wait out")
+	p.shows("/", `Usage rows counted [234]\d(\.\d)?/s`, "New items 0/s", "leave that wait out")
 	top, err := p.admin.Top(t.Context(), true)
 	p.ok(err)
 	if !top.CountsUsage() || top.UsageRows < 20 || top.UsageRows > 40 {

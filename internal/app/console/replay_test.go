@@ -19,7 +19,7 @@ UPDATE weir.deliveries SET state = 'accepted', accepted_at = now(), first_attemp
 	s.post("/previews", "of", "act=replay&lane=tokens").has("lane tokens carries usage")
 	s.post("/previews", "of", "act=replay&since=1h").has("name the lane", "mails, orders")
 
-	preview := s.post("/previews", "of", "act=replay&lane=orders").has("And in lane orders?", "counts 1 message again")
+	preview := s.post("/previews", "of", "act=replay&lane=orders").has("And in lane orders?", "gets 1 message again, as if new")
 	s.post(preview.Path, "reason", "restored").has("1 item replayed.")
 	s.counts(1, `weir.outbox WHERE id = 5 AND subject_ref LIKE 'v2~%'`)
 }

@@ -102,17 +102,23 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.relay()
 
 	period := "?" + web.QueryOf([]any{"span", "hour", "from", hour})
-	const counted = "tokens sum 1,279.751 = 1,279.751 −7.001 −0.001 in open windows, owed or free, −7 held 1,272.75 "
+	const counted = "tokens sum 1,279.751 = 1,279.751 −7.001 (−0.001 in windows that are still open, −7 held) 1,272.75 "
+	const differing = "in hours where the provider's sum differs"
+	const queued = "−18 in the queue, waiting for you"
+	const acknowledged = "+250 in differences that somebody has acknowledged"
 	p.shows("/usage"+period, "Every committed row is counted")
-	p.get("/usage"+period).has(counted+"+178 −50 on their way, −4 accepted and not compared yet, +232 in hours that differ 1,450.75",
-		"api/calls count 2 = 2 = 2 −2 −2 on their way 0", "seats last 1 row; last values don't add up",
-		"gpu_secnds not configured 11 −11 −11 held without a window 0", "15 rows counted, 15 in windows or held", "Give the tenant a row in what usage.customers_query")
+	p.get("/usage"+period).has(counted+"+178 (−50 on their way, −4 accepted and not compared yet, +232 "+differing+") 1,450.75",
+		"api/calls count 2 = 2 = 2 −2 (−2 on their way) 0", "seats last 1 row; this meter bills its latest value",
+		"gpu_secnds not configured 11 −11 (−11 held before aggregation) 0", "15 rows counted, and 15 found in windows or held",
+		"which customer pays for the tenant", "usage.customers_query")
 	p.get("/usage.csv" + period).has(",9,1279.751,0,1279.751,0.001,7,0,0,1272.75,50,4,0,0,0,232,0,1450.75")
 	p.get("/usage/tokens" + period + "&tenant=right&dim.model=large").has("3 1,000.75 1,000.75")
-	p.get("/usage/tokens" + period + "&tenant=right&dim.model=small").has("has no such window")
+	p.get("/usage/tokens" + period + "&tenant=right&dim.model=small").has("has no matching usage")
 	p.get("/usage/api%2Fcalls" + period).has("recorded api/calls 2 ")
 	p.get("/usage?from=yesterday").is(http.StatusBadRequest)
-	p.get("/").has("Usage is held on meter gpu_secnds: No meter of that name", "held on meter tokens: The tenant has no customer")
+	held := p.get("/")
+	held.find(`(held on meter <code>gpu_secnds</code>[^<]*<code>unknown_meter</code>)`)
+	held.find(`(held on meter <code>tokens</code>[^<]*<code>no_customer</code>)`)
 
 	for customer, want := range map[string]string{"cus_right": "1000.75 = 1000.25 + 0.5; 1000.75 false", "more": "200 = 200; 450 true"} {
 		h, err := report.ReadHour(t.Context(), p.admin, customer, "tokens", hour)
@@ -137,28 +143,28 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 	p.press("/reconcile", "Preview: acknowledge 250")
 	p.get("/reconcile").has("1 hour differs: Stripe has 18 fewer.", "Reconcile 1 ").lacks("Preview: acknowledge")
 	p.audit()
-	p.get("/usage" + period).has("−18 in hours that differ, +250 acknowledged 1,450.75")
+	p.get("/usage" + period).has("−18 " + differing + ", " + acknowledged + ") 1,450.75")
 	named := p.get(fmt.Sprint("/reconcile?customer=cus_less&items=", dropped))
 	if found, typed := named.find(`value="([^"]*)">Preview: take as`), named.find(`value="([^"]*)">Preview: take 1 item as`); found != typed {
 		t.Errorf("the candidate's button asks for %s, and that of its id for %s", found, typed)
 	}
 	p.press(named.Path, "Preview: take as missing")
 	p.audit()
-	p.get("/usage" + period).has("−18 need a person, +250 acknowledged 1,450.75")
+	p.get("/usage" + period).has(queued + ", " + acknowledged + ") 1,450.75")
 	p.compare(0)
 	p.audit()
 	p.get("/reconcile").has("No hour differs")
-	p.get("/usage" + period).has(counted + "+182 −50 on their way, −18 need a person, +250 acknowledged 1,454.75")
+	p.get("/usage" + period).has(counted + "+182 (−50 on their way, " + queued + ", " + acknowledged + ") 1,454.75")
 
 	p.db.Exec(t, `
 INSERT INTO weir.suspects (exporter, event_id, code, detail, events, identity) SELECT 'stripe', 'evt_1', 'c', 'archived_meter', 1, identity FROM weir.outbox WHERE id = 1;
 INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'relay-a', now(), 7.5);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', 'tokens', 'cus_slow', date_bin('1 hour', now(), '2000-01-01Z'), now(), '{1}')`)
 	p.get("/reconcile").has("item 1 archived_meter", "7 requests to Stripe left", "1 not compared yet").find(`(<path class="later")`)
-	p.shows("/", "Confirmed by Stripe 100% of the accepted items", "checked against its sums so far, which begins after their hour; the others have waited")
+	p.shows("/", "Confirmed by Stripe 100% of the accepted items", "only after its hour has ended", `unchecked items have waited up to \d`)
 
 	p.db.Exec(t, `DELETE FROM weir.windows WHERE meter = 'api/calls'`)
 	p.audit()
-	p.get("/usage").has("The rows differ from what the windows have.")
+	p.get("/usage").has("The recorded usage differs from what weir has counted.")
 	p.get("/").has("2 rows are lost.")
 }

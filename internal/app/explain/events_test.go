@@ -113,7 +113,7 @@ calls sum 1 - 1 Accepted
 seats removed - - - weir has counted 1 row, and no longer keeps 1 row.
 seats result - 3 - The highest value of the period.
 seats sum 3 - 3 Accepted
-tokens removed - 50 - weir has counted 1 row on this day, and no longer keeps 1 row. This is their sum.
+tokens removed - 50 - weir has counted 1 row on this day, and no longer keeps 1 row. This line is the sum of the removed rows.
 tokens row 8 8 -
 tokens row one 5 5 -
 tokens row twin 5 5 -

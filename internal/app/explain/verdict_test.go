@@ -150,17 +150,17 @@ func TestStoredCausesBecomeStepsOrNotes(t *testing.T) {
 	same(t, r.Bills[0].Invoice.Steps[0].Why, "the meter was deactivated")
 
 	w.invoice(lineOf("tokens", 10))
-	w.differ("7", `[{"code": "corrected_max", "quantity": "3", "why": "of a maximum that was lowered"}]`)
+	w.differ("7", `[{"code": "corrected_max", "quantity": "3", "why": "taken off a peak by a correction"}]`)
 	r = w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 10 = 10 = 10")
-	says(t, r.Bills[0].Notes, "3 of a maximum that was lowered.")
+	says(t, r.Bills[0].Notes, "3 was taken off a peak by a correction.")
 	same(t, r.Bills[0].Agrees, "false")
 
 	w.invoice(lineOf("tokens", 7))
-	w.differ("10", `[{"code": "of_a_later_release", "quantity": "-3", "why": "went astray"}]`)
+	w.differ("10", `[{"code": "of_a_later_release", "quantity": "-3", "why": "lost on its way"}]`)
 	r = w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 10 = 10 unexplained-3 = 7")
-	says(t, r.Bills[0].Notes, "3 went astray.")
+	says(t, r.Bills[0].Notes, "3 was lost on its way.")
 
 	item := lineOf("tokens", 15)
 	item.Doubt = "the line is an invoice item"

@@ -30,7 +30,7 @@ func TestLineAdvice(t *testing.T) {
 		verdict.Abandoned:      "replacement",
 		verdict.Regenerated:    "weir invoices carry",
 		verdict.OldReporter:    "weir usage compare",
-		verdict.MoreAtProvider: "other sender",
+		verdict.MoreAtProvider: "another sender",
 		verdict.LessAtProvider: "weir reconcile",
 		"billed_twice":         "correct the subscription",
 		"no_price":             "correct the subscription",
