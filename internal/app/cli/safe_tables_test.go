@@ -107,7 +107,7 @@ lanes: {events: {type: webhook, webhook: {url: '`+receiver.URL+`', networks: [12
 subscriptions:
   outbox: {table: public.outbox, order_by: id, order_key: tenant, after_move: delete, items: {events: {where: kind = 'paid'}}}`)
 	c.env = slices.DeleteFunc(c.env, func(v string) bool { return strings.HasPrefix(v, "WEIR_STRIPE_") })
-	confirmMigration(c, "is held")
+	confirmMigration(c, "left pending and unsent")
 	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload) SELECT 't' || i % 3, 'invoice.paid', '{}' FROM generate_series(1, 30) i`)
 	c.run("run", "--once")
 	finds(t, db, `SELECT count(*)::text FROM outbox`, "30")

@@ -112,7 +112,9 @@ func TestAdoptMovesALane(t *testing.T) {
 
 	v.enqueues("second", "live", "1", "meter", "tokens")
 	stop := after.relay()
-	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(after.run("status").stdout, "has sent live items elsewhere") })
+	pgtest.Eventually(t, time.Minute, func() bool {
+		return strings.Contains(after.run("status").stdout, "live items to another destination")
+	})
 	var shown struct{ Token string }
 	after.run("adopt", "--lane", "stripe", "--json").wants(exitOK).json(&shown)
 	after.run("adopt", "--lane", "other").wants(exitUsage, "no lane")

@@ -22,7 +22,7 @@ func TestSecondPriceOnAMeterIsBilledOnce(t *testing.T) {
 			record(d, recently+2*time.Minute, "c", 2500)
 			d.work()
 			d.has("cus_c 1000", sentSQL)
-			d.need("payers.two_subscriptions", "cus_c has two prices", "2,500 of tokens waits", "remove the newer price, "+price)
+			d.need("payers.two_subscriptions", "cus_c has two prices", "2,500 of tokens is held", "remove the newer price, "+price)
 
 			d.ask(recently+5*time.Minute, http.MethodDelete, "/v1/subscription_items/"+item.ID+"?proration_behavior=none", "")
 			d.work()

@@ -61,7 +61,7 @@ func TestSlot(t *testing.T) {
 		t.Errorf("got %+v", s)
 	}
 	stage(t, db, "c", machine.Uncertain)
-	c.run("status").wants(exitOK, "no relay is streaming", "1 item waits for a person: weir list --attention")
+	c.run("status").wants(exitOK, "no relay is streaming", "1 item waits for your decision: weir list --attention")
 	c.run("status", "--count", "--json").json(&s)
 	if s.Counted != "now" || s.States["stripe"][machine.Uncertain] != 1 || s.Oldest["stripe"] <= 0 || s.Attention != 1 {
 		t.Errorf("got %+v", s)

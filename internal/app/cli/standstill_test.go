@@ -31,7 +31,7 @@ type standstill struct {
 // Nothing stands still in silence.
 var standstills = []standstill{
 	{"row security on weir's tables", []string{`ALTER TABLE weir.deliveries ENABLE ROW LEVEL SECURITY`},
-		"rehearsal: row-level security policy", "row-level security policy", "row security would hide items", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
+		"rehearsal: row-level security policy", "row-level security policy", "row security would hide rows", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
 	{"a privilege that was taken away", []string{`REVOKE SELECT ON weir.outbox FROM ROLE`},
 		"privileges: weir.outbox SELECT", "permission denied for table outbox", "permission denied for table outbox", `weir_trouble{exporter="",step="look"}`, "(step look) has failed"},
 	{"a constraint that somebody added", []string{`ALTER TABLE weir.deliveries ADD CONSTRAINT mine CHECK (state <> 'leased') NOT VALID`},
@@ -59,7 +59,7 @@ var standstills = []standstill{
 	{"an index of weir's dropped", []string{`DROP INDEX weir.deliveries_attention_idx`},
 		"schema objects: deliveries_attention_idx", "", "deliveries_attention_idx", `weir_trouble{exporter="",step="schema"}`, "(step schema) has failed"},
 	{"a slot that is another database's, or somebody else's", []string{`SLOT`},
-		"slot: somebody else's", "", "is not weir's", `weir_trouble{exporter="",step="stream"}`, "(step stream) has failed"},
+		"slot: isn't a pgoutput slot", "", "is not weir's", `weir_trouble{exporter="",step="stream"}`, "(step stream) has failed"},
 	{"a lane that no relay has", []string{`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'x', 'stirpe', 'test', '1', '{}')`},
 		"lanes: stirpe", "", "items wait for a lane that no relay has", `weir_unserved_lanes`, "which no relay runs"},
 	{"an item that needs a person, in a lane with `stop_the_line`", []string{`HALTED`, `

@@ -53,7 +53,7 @@ func TestTestStripe(t *testing.T) {
 
 	c = stripeToTest(t, sandbox.Config{ProcessingDelay: time.Hour}, func(*http.Request) {})
 	c.run("test", "stripe", "--save", file, "--wait", "1ms", "--json").
-		wants(exitFailed, `"verdict": "not checked"`, "says nothing about a bill")
+		wants(exitFailed, `"verdict": "not checked"`, "no usage was seen")
 
 	c = stripeToTest(t, sandbox.Config{}, func(*http.Request) {})
 	c.run("test", "stripe", "--save", file, "--wait", "1ms").wants(exitFailed, "holds        event:", "the time ran out")

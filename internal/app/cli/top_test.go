@@ -40,9 +40,9 @@ func TestTopFollowsARelay(t *testing.T) {
 		})
 	}
 	s.start()
-	shows(`(?s)Usage flows\. Nothing needs you\.\nNo item is lost or billed twice\..*streams, leads`)
+	shows(`(?s)Usage flows\. Nothing needs you\.\nNo item is lost or billed twice\..*leads: reads the WAL`)
 	s.enqueue("a")
-	shows(`stripe( +[\d.]+){2}( +[\d.]+( ms|–\d+ s)){2} +0 `)
+	shows(`stripe( +[\d.]+){2}( +[\d.]+(ms|–\d+s)){2} +0 `)
 	s.sql(`INSERT INTO weir.outbox (tenant_key, subject_ref, exporter, mode, mapping_version, payload) VALUES ('t', 'b', 'apac', 'test', '1', '{}')`)
 	shows("(?s)1 item is addressed to lane `apac`.*weir list --lane apac")
 	s.run("abandon", "--lane", "apac").wants(exitOK, "only with --state pending")
@@ -51,14 +51,14 @@ func TestTopFollowsARelay(t *testing.T) {
 
 	// Without its tables, top says so and the relay delivers.
 	s.sql(`ALTER TABLE weir.reports RENAME TO away`)
-	shows("Nothing is known now")
+	shows("can't read its status")
 	s.enqueue("c")
 	pgtest.Eventually(t, 3*time.Minute, func() (sent bool) {
 		err := s.db.Pool().QueryRow(ctx, `SELECT state = 'accepted' FROM weir.items WHERE subject_ref = 'c'`).Scan(&sent)
 		return err == nil && sent && strings.Contains(s.said.String(), "figures aren't recorded")
 	})
 	s.sql(`ALTER TABLE weir.away RENAME TO reports`)
-	shows("streams, leads")
+	shows("leads: reads the WAL")
 	if interrupt(); <-ended != exitOK {
 		t.Error("an interrupt is how top ends: want exit code 0")
 	}

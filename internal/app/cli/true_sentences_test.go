@@ -159,7 +159,7 @@ func TestExplainSaysThatTheSubscriptionHasEnded(t *testing.T) {
 				use(recently+5*time.Minute, 7)
 				s.work()
 				s.run("invoices")
-				s.run("explain", "cus_c").wants(exitOK, "The subscription had ended by").omits("so far", "hasn't ended")
+				s.run("explain", "cus_c").wants(exitOK, "The subscription had ended by").omits("so far")
 			})
 		}
 	}

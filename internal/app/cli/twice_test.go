@@ -29,7 +29,7 @@ func TestClosingWhatMayBeBilled(t *testing.T) {
 	said := c.run("show", id).wants(exitOK, "another item has replaced it").stdout
 
 	id = tried("abandoned")
-	said += c.run("abandon", id).wants(exitOK, "may have arrived for 1 item").stdout
+	said += c.run("abandon", id).wants(exitOK, "1 item may have arrived").stdout
 	c.confirm("wrong value", "abandon", id).wants(exitOK)
 	said += c.run("show", id).wants(exitOK, "may be billed already").stdout
 	c.run("requeue", id).wants(exitFindings, "may be billed already")

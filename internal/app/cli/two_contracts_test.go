@@ -90,7 +90,7 @@ func TestSecondContractIsBilledOnce(t *testing.T) {
 			c.use(c.hour, "eu", 600)
 			c.work()
 			c.bills(400, 0)
-			c.run("doctor").wants(exitFindings, "acme has the contracts", "600 of tokens waits", "archive the newer contract, "+newer)
+			c.run("doctor").wants(exitFindings, "acme has the contracts", "600 of tokens is held", "archive the newer contract, "+newer)
 
 			must(tt.fix(c, newer, since))
 			c.work()

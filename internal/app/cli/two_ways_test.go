@@ -76,13 +76,13 @@ func TestEventsThatTakeTwoWaysAreInvoicedOnce(t *testing.T) {
 				sent = "cus_a 100"
 			}
 			s.has(sent, sentSQL)
-			s.run("usage", "write-off", "--held", "two_ways").wants(exitFailed, "no held usage fits")
+			s.run("usage", "write-off", "--held", "two_ways").wants(exitFailed, "no held usage matches")
 
 			s.events(100, 100, c.new)
 			s.run("run", "--once", "--flush")
 			s.has(sent, sentSQL)
 			s.answerTwoWays("same").wants(exitOK, "3435")
-			s.run("usage", "settle", "--why", "two_ways", "--meter", "tokens", "--events", "same").wants(exitUsage, "waits for no such answer")
+			s.run("usage", "settle", "--why", "two_ways", "--meter", "tokens", "--events", "same").wants(exitUsage, `"tokens" isn't held`)
 			s.sendsAllWithoutAQuestion("a[{3635}]")
 		})
 	}

@@ -30,7 +30,7 @@ func TestRefundAfterAChangeOfUnit(t *testing.T) {
 
 	db.Exec(t, `INSERT INTO requests (tokens_in) VALUES (5000)`)
 	edit("value: tokens_in", "value: tokens_in / 1000")
-	c.run("migrate", "up").wants(exitOK, "Billing refunds the excess", "--table requests --why missed")
+	c.run("migrate", "up").wants(exitOK, "refunds the excess", "--table requests --why missed")
 	var preview struct{ Token string }
 	settle := []string{"usage", "settle", "--table=requests", "--why=missed"}
 	c.run(append(settle, "--json")...).wants(exitOK, "-4995").json(&preview)

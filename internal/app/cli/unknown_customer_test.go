@@ -67,7 +67,7 @@ func TestOnePreviewSendsTheItemsOfAnUnknownCustomer(t *testing.T) {
 	m.run("queue").wants(exitOK, "48 items", "--customer cus_typo")
 
 	replace := m.advisedReplacement()
-	m.run(replace...).wants(exitFindings, "Nothing to do")
+	m.run(replace...).wants(exitFindings, "all of these items are left out")
 	m.run("replace", "--reason-code", "meter_event_customer_not_found").wants(exitFindings, "no customer cus_typo")
 	last := len(replace) - 1
 	replace[last] = strings.Replace(replace[last], "…", "cus_right", 1)
@@ -113,7 +113,7 @@ func TestUsageOfAnUnknownCustomerThatWasRecordedAgainIsNotBilledTwice(t *testing
 	m.db.Exec(t, `SELECT weir.enqueue('acme', 'undo', 'test', '1', jsonb_build_object('meter', 'tokens', 'cancel', identifier),
 		subject_kind => 'adjustment') FROM weir.items WHERE subject_ref = 'a-2'`)
 	m.run("replace", "--state", "rejected", "--payload", `{"customer": "cus_right"}`).
-		wants(exitFindings, "cancels it", "Would replace 3 items")
+		wants(exitFindings, "cancels this usage", "Would replace 3 items")
 }
 
 func TestWindowsOfAnUnknownCustomerGoToTheTenantsNewOne(t *testing.T) {

@@ -146,7 +146,7 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 	}
 
 	work(-8, -6)
-	b.run("usage", "status").wants(exitOK, "doesn't bill it for any tenant")
+	b.run("usage", "status").wants(exitOK, "doesn't bill that usage for any tenant")
 	if out := s.paste(compare); !strings.Contains(out, "equal in 6 of 6 hours") {
 		t.Errorf("%s:\n%s", compare, out)
 	}
@@ -173,7 +173,7 @@ INSERT INTO public.requests (account, tokens, created_at) VALUES ($1, $2, $3), (
 	}
 	b.run("usage", "audit").wants(exitOK)
 	b.run("explain", "cus_A", "--meter", "tokns").wants(exitOK, "There is no meter tokns")
-	b.run("doctor").wants(exitOK, "the old job may have missed it")
+	b.run("doctor").wants(exitOK, "job may have missed it")
 
 	b.sandbox.Advance(20 * time.Hour)
 	var got struct{ Lanes []invoice.Report }
@@ -248,8 +248,8 @@ http: {listen: 'off'}
 
 	us.Exec(t, `ALTER TABLE weir.acts ADD CONSTRAINT stop CHECK (false) NOT VALID`)
 	c.run(yes...).wants(exitFailed, "database us", "repeat this command")
-	c.run("usage", "cutover").wants(exitFindings, "Database us has other cutovers")
-	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(c.run("doctor").stdout, "the cutovers in us aren't those") })
+	c.run("usage", "cutover").wants(exitFindings, "Database us lacks", "weir usage cutover --spread")
+	pgtest.Eventually(t, time.Minute, func() bool { return strings.Contains(c.run("doctor").stdout, "the cutovers in us differ") })
 	us.Exec(t, `ALTER TABLE weir.acts DROP CONSTRAINT stop`)
 	c.run(yes...).wants(exitOK, "The cutover is made")
 	c.run(yes...).wants(exitOK, "nothing to do")
@@ -304,8 +304,8 @@ reconcile: {grace: 1ms}
 	preview := func(args ...string) []string {
 		return append([]string{"usage", "cutover", "tokens", "--at", hour(3)}, args...)
 	}
-	c.run(preview("--back", "--tenant", "cus_typo")...).wants(exitOK, "has never had such a job", "no usage of cus_typo")
-	c.run(preview("--to", "metronome", "--event", "typo")...).wants(exitOK, "WARNING: lane metronome", "no billable metric matches the events typo")
+	c.run(preview("--back", "--tenant", "cus_typo")...).wants(exitOK, "knows of no other job", "no usage of cus_typo")
+	c.run(preview("--to", "metronome", "--event", "typo")...).wants(exitOK, "WARNING: lane metronome", "no billable metric matches events of the type typo")
 	if out := c.run(preview("--to", "metronome", "--event", "token_usage")...).stdout; strings.Contains(out, "WARNING") {
 		t.Errorf("a sound move has the preview\n%s", out)
 	}

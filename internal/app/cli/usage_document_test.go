@@ -40,7 +40,7 @@ psql() { command psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 '` + libpqURL(t,
 	if usage := stripe.Usage(); len(usage) != 1 || usage[0].Value.String() != "1734" {
 		t.Errorf("Stripe bills %+v:\n%s", usage, output)
 	}
-	for _, want := range []string{"New rows of public.requests count", "tokens  tokens  2     1734   1734", "agrees"} {
+	for _, want := range []string{"New rows of public.requests are now counted", "tokens  tokens  2     1734   1734", "agrees"} {
 		if !strings.Contains(output, want) {
 			t.Errorf("want %q in\n%s", want, output)
 		}
@@ -56,7 +56,7 @@ func TestUsageDriftIsTold(t *testing.T) {
 		"a proof has failed": {`UPDATE weir.usage_partitions SET rows = 1, drift = '2 rows are there'`,
 			"weir.usage_default: 2 rows are there", `UPDATE weir.usage_partitions SET rows = 0`, "0"},
 		"ids of another server": {`INSERT INTO weir.usage (tenant_key, meter, xact) VALUES ('cus_1', 'tokens', '3000000000')`,
-			"weir.usage: rows aren't counted", mends[0].text, "1"},
+			"weir.usage: some rows aren't counted", mends[0].text, "1"},
 		"a partition is detached": {`CREATE TABLE weir.usage_3 (); INSERT INTO weir.usage_partitions (name, lo, hi) VALUES ('usage_3', '3', '4')`,
 			"weir.usage_3: somebody has removed", mends[1].text, "0"},
 	} {

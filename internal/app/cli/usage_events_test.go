@@ -75,6 +75,6 @@ func TestRunTakesEvents(t *testing.T) {
 	}
 	cancel()
 	r := <-done
-	r.wants(exitOK, "taking usage", "the token of usage.ingest has changed, and is in use")
+	r.wants(exitOK, "accepting usage", "the token of usage.ingest has changed, and is in use")
 	r.keeps("token", first, second)
 }

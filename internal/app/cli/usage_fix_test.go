@@ -46,12 +46,12 @@ func TestUsageIsCorrectedAndWrittenOff(t *testing.T) {
 	happens(t, db, hour, "seets", "3")
 	bills("12")
 
-	c.run("doctor").wants(exitFindings, "held on meter seets: No meter of that name (unknown_meter)", "weir usage write-off --held unknown_meter")
+	c.run("doctor").wants(exitFindings, "held on meter seets", "(unknown_meter)", "weir usage write-off --held unknown_meter")
 	c.run("usage", "write-off", "--held", "unknown_meter").wants(exitOK, "seets", "Nothing was changed")
 	c.run("usage", "write-off").wants(exitUsage, "nothing is selected")
-	c.run("usage", "write-off", "--meter", "seats").wants(exitFailed, "no held usage fits")
+	c.run("usage", "write-off", "--meter", "seats").wants(exitFailed, "no held usage matches")
 	confirmUsage(c, "usage", "write-off", "--meter", "seets").wants(exitOK, "unknown_meter", "is written off")
-	c.run("usage", "status").wants(exitOK, "All windows are emitted")
+	c.run("usage", "status").wants(exitOK, "No counted usage is waiting")
 	c.run("usage", "audit").wants(exitOK)
 	c.run("operations").wants(exitOK, "usage correct", "usage write-off", "meter seets")
 

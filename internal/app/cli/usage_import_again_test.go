@@ -80,7 +80,7 @@ func TestUsageImportOfAMarkerAsID(t *testing.T) {
 		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z', key => 'NULL', source => $1)`, source)
 		im.db.Exec(t, `UPDATE weir.usage_memory SET unnamed_until = now()`)
 		for _, line := range []string{"5,NULL,NULL", "6,NULL,NULL", "5,,"} {
-			im.lines("f.csv", "value,event_id,key", line, "--null", "NULL").wants(exitFindings, "0.2.0 has taken", "Nothing was recorded.")
+			im.lines("f.csv", "value,event_id,key", line, "--null", "NULL").wants(exitFindings, "0.2.0 took a text such as NULL", "Nothing was recorded.")
 		}
 		later := time.Now().Add(time.Hour).Format(time.RFC3339)
 		im.file(saved(im.dir, "g.csv", "tenant_key,meter,value,at\nt,m,7,"+later)).wants(exitOK, "1 recorded")
@@ -108,7 +108,7 @@ func TestUsageImportOfRefusedLinesInParts(t *testing.T) {
 	correct(refused, "oops", "7")
 	im.file(refused).wants(exitOK, "1 recorded, 2 already there")
 	im.file(part(0, "7")).wants(exitOK, "0 recorded")
-	im.values("1 oops oops oops 9").wants(exitFindings, "line 3 as it was corrected in an --errors file")
+	im.values("1 oops oops oops 9").wants(exitFindings, "is line 3,", "corrected it in an --errors file")
 	im.values("1 7 7 7 9").wants(exitOK, "1 recorded")
 	im.has("1 7 7 7 9")
 }
@@ -162,7 +162,7 @@ func TestUsageBackfillOfRemovedEvents(t *testing.T) {
 	im.lines("g.csv", "value,event_id", "2,b", "--backfill").wants(exitOK, "1 recorded") // the rows show that it is new
 	im.db.Exec(t, `SET LOCAL session_replication_role = replica; DELETE FROM weir.usage WHERE value = 1`)
 	im.lines("f.csv", "value,event_id", "1,a", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
-	im.lines("f (1).csv", "value,event_id", "1,a 2,b", "--backfill").wants(exitFindings, "has removed since: 2.", "--append", "Nothing was recorded.")
+	im.lines("f (1).csv", "value,event_id", "1,a 2,b", "--backfill").wants(exitFindings, "ids and rows: 2.", "--append", "Nothing was recorded.")
 	im.has("2")
 	im.lines("rest.csv", "value,event_id", "3,c", "--backfill", "--append").wants(exitOK, "1 recorded")
 	im.file(saved(im.dir, "f.csv", "tenant_key,meter,value,at,event_id\nt,m,4,2026-02-01T12:00:00Z,d"), "--backfill").wants(exitOK, "1 recorded")
@@ -233,8 +233,8 @@ func TestEnqueueOfNumbersSavedAgain(t *testing.T) {
 	}
 	enqueue("a,1,5.50", "b,2.10,1").wants(exitOK, "2 enqueued")
 	enqueue("a,1,5.5").wants(exitOK, "0 enqueued, 1 already there")
-	enqueue("a,1.0,5.50", "a,1,5.05", "b,2.1,1", "c,1.0,1", "a,10,1").wants(exitFindings, "line 2: exists with the mapping_version 1,",
-		"line 3: item", "line 4: exists with the mapping_version 2.10,", "2 enqueued")
+	enqueue("a,1.0,5.50", "a,1,5.05", "b,2.1,1", "c,1.0,1", "a,10,1").wants(exitFindings, "line 2: already exists with the mapping_version 1,",
+		"line 3: item", "line 4: already exists with the mapping_version 2.10,", "2 enqueued")
 	if n := countItems(t, db); n != 4 {
 		t.Errorf("want 4 items, got %d", n)
 	}

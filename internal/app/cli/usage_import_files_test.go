@@ -175,7 +175,7 @@ func TestUsageImportOfChangedFiles(t *testing.T) {
 	im.values("2 2,00 1").wants(exitOK, "0 recorded, 3 already there")
 	im.values("4 1 3 2 2 2").wants(exitOK, "3 recorded, 3 already there")
 	im.values("2 4").wants(exitOK, "0 recorded")
-	im.values("5 1 3 2 2 2").wants(exitFindings, "lacks 1 event recorded", "other lines: 2.", "--append", "Nothing was recorded.")
+	im.values("5 1 3 2 2 2").wants(exitFindings, "lacks 1 event recorded", "doesn't recognise: 2.", "--append", "Nothing was recorded.")
 	im.has("1 2 2 2 3 4")
 	im.values("5 1", "--append").wants(exitOK, "1 recorded, 1 already there")
 	im.values("5 1").wants(exitOK, "0 recorded")
@@ -190,7 +190,7 @@ func TestUsageImportAfterARelease(t *testing.T) {
 	for id, value := range map[string]string{"line 2": "1", "line 4": "1.734"} {
 		im.db.Exec(t, `SELECT weir.record_usage('t', 'm', $1::text::numeric, $2, '2026-03-01T12:00:00Z', source => 'import/march.csv')`, value, id)
 	}
-	im.values("1 1.734 2,5").wants(exitFindings, "line 4 as release 0.2.0 read it", "Nothing was recorded.")
+	im.values("1 1.734 2,5").wants(exitFindings, "line 4, as weir 0.2.0 read it", "Nothing was recorded.")
 	im.values("2,5 1,734 1").wants(exitOK, "1 recorded, 2 already there")
 	im.db.Exec(t, `SELECT weir.record_usage('t', 'm', 5, 'NULL', '2026-03-01T12:00:00Z')`)
 	nulls := saved(im.dir, "nulls.csv", "tenant_key,meter,value,at,event_id\n"+strings.Repeat("t,m,5,2026-03-01T12:00:00Z,NULL\n", 2))
@@ -255,8 +255,8 @@ func TestUsageBackfill(t *testing.T) {
 	im.file(ids, "--backfill").wants(exitOK, "0 recorded")
 
 	forget()
-	im.file(ids, "--backfill").wants(exitFindings, "is forgotten: 1.", "Nothing was recorded.")
-	im.values("1 2 3 5", "--backfill").wants(exitFindings, "is forgotten: 2, 3, 4.", "Nothing was recorded.")
+	im.file(ids, "--backfill").wants(exitFindings, "forgotten: 1.", "Nothing was recorded.")
+	im.values("1 2 3 5", "--backfill").wants(exitFindings, "forgotten: 2, 3, 4.", "Nothing was recorded.")
 	im.values("1 2 3 5", "--backfill", "--append").wants(exitFindings, "an earlier import of this name", "0 recorded")
 	im.values("5", "--backfill", "--name", "rest").wants(exitOK, "1 recorded")
 	im.has("1 2 3 4 5")

@@ -83,7 +83,7 @@ func TestUsageImportRestatesLinesWithIDs(t *testing.T) {
 		im.days("1,1740 2,5", 4)
 	}
 	im.export("wed.csv", "1,1200,a 1,1740,a 2,5,b", "--restate").wants(exitFindings, "one line for each id")
-	im.export("tue.csv", "1,1740,a 2,9,c", "--restate").wants(exitFindings, "lacks ids")
+	im.export("tue.csv", "1,1740,a 2,9,c", "--restate").wants(exitFindings, "lacks event ids")
 	for range 2 {
 		im.export("wed.csv", "1,1200,a 3,6,b 3,6,b", "--restate").wants(exitOK)
 		im.days("1,1200 3,6", 8)
@@ -96,7 +96,7 @@ func TestUsageImportRestatesOnlyWhatItKnows(t *testing.T) {
 	im.export("daily.csv", "1,10 2,20").wants(exitOK)
 	im.export("daily.csv", "1,15 2,20", "--restate").wants(exitOK)
 	im.db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, payload) VALUES ('m', 'max', 'test', '{"meter": "m"}')`)
-	im.export("daily.csv", "1,15 2,25", "--restate").wants(exitFindings, "only the aggregate sum")
+	im.export("daily.csv", "1,15 2,25", "--restate").wants(exitFindings, "only on a sum meter")
 	im.db.Exec(t, `DELETE FROM weir.meters; UPDATE weir.usage_memory SET since = '2026-03-02Z'`)
 	im.export("daily.csv", "1,18 2,25", "--restate").wants(exitFindings, "usage.dedupe_window", "--restate-from")
 	im.export("daily.csv", "1,18 2,25", "--restate-from", "2026-03-02T00:00:00Z").wants(exitOK)

@@ -38,7 +38,8 @@ func TestUsageImport(t *testing.T) {
 
 	// Another file under the same name is told, and another name makes it another file.
 	saved(dir, "march.ndjson", strings.Join([]string{event("5"), event("1")}, "\n"))
-	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings, `lacks 3 events recorded under the name "march", and has other lines: 1.`, "a --name of its own", "Nothing was recorded.")
+	c.run("usage", "import", filepath.Join(dir, "march.ndjson")).wants(exitFindings,
+		`lacks 3 events recorded under the name "march"`, "doesn't recognise: 1.", "a --name of its own", "Nothing was recorded.")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson"), "--name", "april").wants(exitFindings, "forgotten: 2.", "Nothing was recorded.")
 	c.run("usage", "import", filepath.Join(dir, "march.ndjson"), "--name", "april", "--append").wants(exitOK, "2 recorded")
 	if got, want := usageRows(t, db), "1 {}; 1 {}; 1 {}; 4 {}; 5 {}; 123456789012345.12345678901234567891 {}"; got != want {
@@ -71,7 +72,7 @@ func TestUsageImportCSV(t *testing.T) {
 		t.Errorf("want %s, got %s", want, got)
 	}
 	c.stdin = "tenant,meter\n"
-	c.run("usage", "import", "--format", "csv").wants(exitUsage, `the column "tenant" isn't one of an event`)
+	c.run("usage", "import", "--format", "csv").wants(exitUsage, `the column "tenant" isn't a field`)
 }
 
 // A crash in the middle costs nothing: the file is imported again.

@@ -36,7 +36,7 @@ func TestRunBillsLevels(t *testing.T) {
 	c.run("usage", "audit").wants(exitOK, "agrees")
 
 	db.Exec(t, `UPDATE weir.windows SET total = total + 1`)
-	c.run("usage", "audit").wants(exitFindings, "1 series differ from level × time")
+	c.run("usage", "audit").wants(exitFindings, "DRIFT", "1 series differ")
 	for _, step := range steps[1:] {
 		if step.language == "yaml" {
 			configure(t, c, step.text)

@@ -92,13 +92,14 @@ func TestMoveSurvivesKills(t *testing.T) {
 	s.uses(t, s.b, 90, "y")
 	awaitTrue(t, s.b, `SELECT FROM weir.windows WHERE held = 'tenant_shared'`)
 	s.run("usage", "status", "--database", "b").wants(exitOK, "held: tenant_shared")
-	s.run("doctor", "--offline").wants(exitFindings, `the tenant "cus_1" is also in a`, "weir usage move cus_1 --database b --to a")
+	s.run("doctor", "--offline").wants(exitFindings, `"cus_1" also has usage in the database a.`,
+		"weir usage move cus_1 --database b --to a")
 	if out := s.run("status").stdout; strings.Contains(out, "write-off") {
 		t.Error(out)
 	}
 
 	move := []string{"usage", "move", "cus_1", "--database", "a", "--to", "b"}
-	s.run(move...).wants(exitOK, "seats", "It has 1 key", "Nothing was changed")
+	s.run(move...).wants(exitOK, "seats", "has 1 unique key", "Nothing was changed")
 	var preview struct{ Token string }
 	s.run(append(move, "--json")...).json(&preview)
 	move = append(move, "--yes", "--token", preview.Token, "--reason", "rebalanced")
@@ -133,7 +134,7 @@ func TestMoveSurvivesKills(t *testing.T) {
 	s.uses(t, s.a, 95, "z")
 	awaitTrue(t, s.a, `SELECT FROM weir.windows WHERE held = 'tenant_moved'`)
 	s.run("doctor", "--offline").wants(exitFindings, "has moved to b", "weir usage move cus_1 --database a --to b")
-	s.run(move...).wants(exitOK, "has left a before")
+	s.run(move...).wants(exitOK, "already moved out of a.")
 	s.billed(t, "seats 95, tokens 305, users 3")
 	for _, label := range []string{"a", "b"} {
 		s.run("usage", "audit", "--database", label).wants(exitOK)
@@ -167,14 +168,15 @@ func TestCloneBecomesAShard(t *testing.T) {
 	must(b.Pool().QueryRow(t.Context(), `SELECT now()`).Scan(&copied))
 	b.Exec(t, tokens, 40, s.when)
 
-	s.run("doctor", "--offline").wants(exitFindings, "a and b have the same name", "weir usage shard --database CLONE --copied-at TIME")
+	s.run("doctor", "--offline").wants(exitFindings, "a and b have the same internal name",
+		"weir usage shard --database CLONE --copied-at TIME")
 	s.run("usage", "move", "cus_1", "--database", "a", "--to", "b").wants(exitFailed, "same name")
 	s.run("usage", "shard", "--database", "b").wants(exitUsage, "--copied-at")
 	s.run("usage", "shard", "--database", "b", "--separate").wants(exitFailed, "is a clone of the other")
 	at := copied.Format(time.RFC3339Nano)
-	s.run("usage", "shard", "--database", "a", "--copied-at", at).wants(exitFailed, "this is the original")
+	s.run("usage", "shard", "--database", "a", "--copied-at", at).wants(exitFailed, "is the original", "--database b")
 	shard := []string{"usage", "shard", "--database", "b", "--copied-at", at}
-	s.run(shard...).wants(exitOK, "deletes 1 window and 2 items", "its own 1 row")
+	s.run(shard...).wants(exitOK, "deletes 1 window and 2 items", "bills only the 1 row")
 	var preview struct{ Token, History string }
 	s.run(append(shard, "--json")...).json(&preview)
 	s.run(append(shard, "--yes", "--token", preview.Token, "--reason", "a second shard")...).wants(exitOK, "has the name")
@@ -183,7 +185,7 @@ func TestCloneBecomesAShard(t *testing.T) {
 	s.run("run", "--once").wants(exitOK)
 	s.billed(t, "tokens 1125")
 	s.run("usage", "audit", "--database", "b").wants(exitOK)
-	s.run(shard...).wants(exitFailed, "nothing to do")
+	s.run(shard...).wants(exitFailed, "nothing to rename")
 }
 
 // Two databases with the empty name learn what their colliding identifiers have lost.

@@ -53,12 +53,14 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 		happens(t, db, hour.Add(time.Duration(i)*time.Hour), "tokens", "1")
 		pgtest.Eventually(t, 30*time.Second, billed(i+2))
 	}
-	const says = "relay other has other settings for meter tokens than those in force: mode is live, not test"
-	c.run("usage", "status").wants(exitOK, says)
-	c.run("status").wants(exitOK, says)
-	expect(t, diagnose(c, exitFindings), "meters", doctor.Fail, says)
+	const whose, difference = "relay other has settings for meter tokens", "mode is live, not test"
+	c.run("usage", "status").wants(exitOK, whose, difference)
+	c.run("status").wants(exitOK, whose, difference)
+	found := diagnose(c, exitFindings)
+	expect(t, found, "meters", doctor.Fail, whose)
+	expect(t, found, "meters", doctor.Fail, difference)
 	pgtest.Eventually(t, time.Minute, func() bool {
-		return strings.Contains(log.String(), "this relay has other settings for a meter than those in force")
+		return strings.Contains(log.String(), "this relay's settings for a meter differ")
 	})
 	cancel()
 	<-done
@@ -70,6 +72,8 @@ func TestRelaysDontChangeEachOthersMeters(t *testing.T) {
 	preview := c.run("usage", "mode", "test").wants(exitOK, "tokens  live  test  0", "Nothing was changed")
 	_, token, _ := strings.Cut(preview.stdout, "--token ")
 	c.run("usage", "mode", "test", "--yes", "--token", strings.Fields(token)[0]).wants(exitOK, "tokens  live  test")
-	c.run("usage", "mode", "test").wants(exitOK, "No such meter")
+	c.run("usage", "mode", "test").wants(exitOK, "nothing to change", "in test mode")
+	c.run("usage", "mode", "live", "tokns").wants(exitUsage, `"tokns"`)
+	c.run("usage", "mode", "live", "tokens", "tokns").wants(exitUsage, `"tokns"`)
 	c.run("usage", "mode", "free").wants(exitUsage, "name the mode")
 }

@@ -62,7 +62,7 @@ usage:
 func TestUsageCommands(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
-	c.run("usage", "status").wants(exitOK, "0 rows are counted", "All windows are emitted")
+	c.run("usage", "status").wants(exitOK, "0 rows are counted", "No counted usage is waiting")
 	c.run("usage", "audit").wants(exitOK, "No usage is counted yet")
 	db.Exec(t, `INSERT INTO weir.meters (meter, aggregate, mode, needs_customer) VALUES ('api', 'sum', 'test', false), ('seats', 'sum', 'test', true)`)
 	hour := time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
@@ -81,8 +81,8 @@ func TestUsageCommands(t *testing.T) {
 	c.run("usage", "audit").wants(exitOK, "api      2     3.5    3.5      3.5       0         0     agrees", "seats    2     3.5    0        0         0         1     agrees")
 
 	c.run("usage", "series").wants(exitOK, "cus_1   api                sum        2026-03-10T12:00:00Z  1        2     3.5    3.5", "1 held")
-	c.run("usage", "series", "--meter", "api", "--from", "2026-03-10T13:00:00Z").wants(exitOK, "Nothing is counted that fits")
-	c.run("usage", "series", "--dimension", "model=large").wants(exitOK, "Nothing is counted that fits")
+	c.run("usage", "series", "--meter", "api", "--from", "2026-03-10T13:00:00Z").wants(exitOK, "No counted usage matches")
+	c.run("usage", "series", "--dimension", "model=large").wants(exitOK, "No counted usage matches")
 	c.run("usage", "series", "--from", "yesterday").wants(exitUsage, "write a time as in")
 	var item int64
 	if err := db.Pool().QueryRow(t.Context(), `SELECT id FROM weir.outbox`).Scan(&item); err != nil {
@@ -94,10 +94,10 @@ func TestUsageCommands(t *testing.T) {
 	if explained.Kept != 2 || len(explained.Rows) != 1 || explained.Total != "3.5" {
 		t.Errorf("got %+v", explained)
 	}
-	c.run("usage", "explain", "99999").wants(exitFailed, "no window is kept for this item")
+	c.run("usage", "explain", "99999").wants(exitFailed, "no raw usage for this item")
 
 	db.Exec(t, `UPDATE weir.windows SET rows = rows + 1 WHERE meter = 'api'`)
-	c.run("usage", "audit").wants(exitFindings, "DRIFT: 2 rows of 3.5 are there, 3 of 3.5 are counted")
+	c.run("usage", "audit").wants(exitFindings, "DRIFT", "has 2 rows with a total of 3.5", "counted 3 rows with a total of 3.5")
 	var audits []report.Audit
 	c.run("usage", "audit", "--json").json(&audits)
 	if len(audits) != 3 || audits[0].Counted != 3 {
@@ -121,11 +121,11 @@ func TestUsageAdopt(t *testing.T) {
 	c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z").wants(exitFailed, "there is nothing to adopt")
 	db.Exec(t, dumpedCursor)
 	c.run("usage", "status").wants(exitOK, "weir.usage: nothing is counted", "run weir usage adopt")
-	preview := c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z").wants(exitOK, "2 were written here", "Nothing was changed")
+	preview := c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z").wants(exitOK, "2 were written in this database", "Nothing was changed")
 	_, token, _ := strings.Cut(preview.stdout, "--token ")
 	token = strings.Fields(token)[0]
 	c.run("usage", "adopt", "--copied-at", "2026-03-01T15:00:00Z", "--yes", "--token", token).wants(exitFailed, "something has changed since this preview")
-	if r := c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z", "--yes", "--token", token).wants(exitOK, "2 were written here"); strings.Contains(r.stdout, "Nothing was changed") {
+	if r := c.run("usage", "adopt", "--copied-at", "2026-03-01T14:00:00Z", "--yes", "--token", token).wants(exitOK, "2 were written in this database"); strings.Contains(r.stdout, "Nothing was changed") {
 		t.Error("it has done nothing")
 	}
 	cutter := pass.Cutter{DB: db.Pool()}
@@ -145,14 +145,18 @@ func TestDoctorKnowsUsage(t *testing.T) {
 	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "no relay counts")
 	configure(t, c, "usage: {meters: {tokens: {}}}")
 	db.Exec(t, `UPDATE weir.cursors SET cut_at = now() - interval '1 hour'`)
-	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "isn't counted")
+	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "hasn't been counted")
 	cutter := pass.Cutter{DB: db.Pool()}
 	if _, err := cutter.Cut(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "held on meter tokens: No meter of that name (unknown_meter)")
+	found := diagnose(c, exitFindings)
+	expect(t, found, "usage", doctor.Fail, "meter tokens")
+	if code := found["usage"].Code; code != "held.unknown_meter" {
+		t.Errorf("want the code held.unknown_meter, got %q", code)
+	}
 	db.Exec(t, `UPDATE weir.cursors SET written_at = '-infinity'`)
-	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "a copy by a dump or a subscription")
+	expect(t, diagnose(c, exitFindings), "usage", doctor.Fail, "copied by a dump")
 }
 
 // A meter of Stripe's that would bill windows wrongly is named at the start, and its settings aren't stored.
@@ -161,9 +165,9 @@ func TestRunStoresNoMetersThatTakeNoWindows(t *testing.T) {
 	c, db := onDatabase(t)
 	withStripe(t, c, sandbox.Config{Meters: []sandbox.Meter{{EventName: "calls", Formula: sandbox.FormulaCount}, {EventName: "daily", EventTimeWindow: sandbox.WindowDay}}})
 	for meter, want := range map[string]string{
-		"calls: {}":         "usage.meters.calls: Stripe's meter calls has the formula count, and the windows of aggregate sum need sum",
-		"x: {event: daily}": "usage.meters.x: of all events in one day Stripe's meter daily counts only the latest",
-		"daily: {aggregate: last, repeat: false}": "usage.meters.daily: Stripe's meter daily has the formula sum, and the windows of aggregate last need last",
+		"calls: {}":         "usage.meters.calls: Stripe's meter calls has the formula count, but usage with the aggregate sum needs the formula sum",
+		"x: {event: daily}": "usage.meters.x: Stripe's meter daily counts only the latest event of each day",
+		"daily: {aggregate: last, repeat: false}": "usage.meters.daily: Stripe's meter daily has the formula sum, but usage with the aggregate last needs the formula last",
 		"calls: {lane: stirpe}":                   "usage.meters.calls.lane: there is no lane",
 		"calls: {window: 7m}":                     "usage.meters.calls.window: 7m doesn't divide an hour",
 		"calls: {feature: nonsense}":              "usage.meters.calls.feature",
@@ -193,7 +197,7 @@ func TestUsageAdoptWarns(t *testing.T) {
 	}
 	c.run("usage", "adopt", "--copied-at", "2020-01-01T00:00:00Z").wants(exitOK, "may bill 1 row twice")
 	db.Exec(t, `INSERT INTO weir.usage SELECT * FROM weir.usage`)
-	c.run("usage", "adopt", "--copied-at", later).wants(exitOK, "removes 1 row unbilled")
+	c.run("usage", "adopt", "--copied-at", later).wants(exitOK, "removes 1 row without billing")
 }
 
 // Without meters no relay would ever answer, so a flush doesn't wait.
@@ -223,16 +227,16 @@ func TestUsageFlush(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	var counting sync.WaitGroup
 	counting.Go(func() { counter.Run(ctx) })
-	c.run("usage", "flush", "--tenant", "cus_1").wants(exitOK, "All usage of cus_1 that was committed before is in the outbox")
+	c.run("usage", "flush", "--tenant", "cus_1").wants(exitOK, "All usage of cus_1", "is in the outbox")
 	if got, err := states(t.Context(), db); err != nil || !strings.HasSuffix(got, "/1 pending") {
 		t.Errorf("items: %s, %v", got, err)
 	}
 	db.Exec(t, `CREATE TABLE public.odd (n text, at timestamptz DEFAULT now())`)
 	c.run("usage", "attach", "public.odd", "--name", "api", "--map", "tenant_key=n", "--map", "value=n::numeric", "--apply").wants(exitOK)
 	db.Exec(t, `INSERT INTO public.odd VALUES ('no number')`)
-	c.run("usage", "flush", "--tenant", "cus_1").wants(exitOK, "This flush may lack rows of weir.source_api")
+	c.run("usage", "flush", "--tenant", "cus_1").wants(exitOK, "may have missed rows of weir.source_api")
 	happens(t, db, time.Now().UTC(), "unknown", "1")
-	c.run("usage", "flush", "--tenant", "cus_1").wants(exitFindings, "1 window of cus_1 held: weir usage status says why")
+	c.run("usage", "flush", "--tenant", "cus_1").wants(exitFindings, "holds 1 window of cus_1", "weir usage status")
 	stop()
 	counting.Wait()
 }

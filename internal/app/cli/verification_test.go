@@ -51,9 +51,9 @@ func TestVerificationIsOnWhereItMayBe(t *testing.T) {
 		"by default":             {nil, machine.Confirmed, []string{"No item is lost or "}, exitOK, doctor.OK},
 		"switched off":           {[]string{"WEIR_RECONCILE_ENABLED=false"}, machine.Accepted, []string{unverified, "reconciling is off"}, exitOK, ""},
 		"accepted items removed": {[]string{"WEIR_LANES_STRIPE_REMOVE=accepted"}, machine.Accepted, []string{unverified, "reconciling is off"}, exitOK, ""},
-		"a key that only sends":  {[]string{"WEIR_STRIPE_KEY=rk_test_sends"}, machine.Accepted, []string{unverified, "can't be compared"}, exitOK, doctor.Warn},
+		"a key that only sends":  {[]string{"WEIR_STRIPE_KEY=rk_test_sends"}, machine.Accepted, []string{unverified, "their sums fails"}, exitOK, doctor.Warn},
 		"such a key, and asked for": {[]string{"WEIR_STRIPE_KEY=rk_test_sends", "WEIR_RECONCILE_ENABLED=true"},
-			machine.Accepted, []string{unverified, "can't be compared"}, exitFindings, doctor.Fail},
+			machine.Accepted, []string{unverified, "their sums fails"}, exitFindings, doctor.Fail},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

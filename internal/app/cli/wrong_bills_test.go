@@ -73,7 +73,7 @@ func TestSecondSubscriptionWithoutUsageIsAWarning(t *testing.T) {
 	s.warnsOfTwoSubscriptions(meters...)
 	s.yes(append(dismiss, "--reason", "two contracts")...).wants(exitOK, "dismissed")
 	s.warnsOfTwoSubscriptions("disk", "seats", "users")
-	s.run(dismiss...).wants(exitUsage, "no such warning")
+	s.run(dismiss...).wants(exitUsage, "there is no warning")
 
 	s.ask(recently, http.MethodDelete, "/v1/subscriptions/"+second["disk"], "")
 	s.work()

@@ -74,7 +74,8 @@ func TestDoubleSignUpIsBilledOnce(t *testing.T) {
 			record(d, recently+2*time.Minute, "other", 50)
 			d.work()
 			d.has("cus_other 50, cus_twice 400", sentSQL)
-			if p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer one, "+second.ID, "600 of tokens waits"); p.Severity != problem.Ticket {
+			p := d.need("payers.two_subscriptions", "cus_twice", "cancel the newer subscription, "+second.ID, "600 of tokens is held")
+			if p.Severity != problem.Ticket {
 				t.Errorf("it is no ticket: %+v", p)
 			}
 
@@ -98,7 +99,7 @@ func TestOlderOfTwoSubscriptionsEndsWithItsUsageBilled(t *testing.T) {
 			record(d, 4*time.Hour, "c", 1300)
 			d.db.Exec(t, relistSQL)
 			d.sendAt(5 * time.Hour)
-			d.need("payers.two_subscriptions", "1,300 of tokens waits", "if that one has to go instead", "weir invoices carry")
+			d.need("payers.two_subscriptions", "1,300 of tokens is held", "cancel the older subscription", "weir invoices carry")
 
 			d.ask(6*time.Hour, http.MethodDelete, "/v1/subscriptions/"+older.ID, "")
 			d.db.Exec(t, relistSQL)
@@ -124,10 +125,10 @@ func TestRelayWithoutSettingsHoldsADoubleSignUp(t *testing.T) {
 	d.sandbox.SetTime(time.Now())
 	d.relay()
 	d.enqueueTokens(time.Hour, "twice", 400)
-	d.comesToSay("doctor", "400 of tokens is already on both")
+	d.comesToSay("doctor", "400 of tokens was already sent")
 	d.comesToSay("status", "Two subscriptions bill the same usage.")
 	d.enqueueTokens(2*time.Hour, "twice", 600)
-	d.comesToSay("doctor", "600 of tokens waits")
+	d.comesToSay("doctor", "600 of tokens is held")
 
 	d.ask(time.Since(d.zero), http.MethodDelete, "/v1/subscriptions/"+second.ID, "")
 	pgtest.Eventually(t, time.Minute, func() error {
@@ -196,7 +197,7 @@ func TestRelayNamesAPriceOnAReplacedMeter(t *testing.T) {
 	d.replaceMeter(recently)
 	d.sandbox.SetTime(time.Now())
 	d.enqueueTokens(recently+time.Minute, "c", 1000)
-	d.comesToSay("status", "cus_c has a price only on the old one", "lacks 1000")
+	d.comesToSay("status", "cus_c has a price only on the old meter", "1000 units")
 	d.need("payers.meter_replaced", "cus_c")
 }
 
@@ -278,7 +279,7 @@ func TestHeldItemsWaitUntilOneSubscriptionIsLeft(t *testing.T) {
 	if err := d.db.Pool().QueryRow(t.Context(), heldSQL).Scan(&held); err != nil {
 		t.Fatal(err)
 	}
-	d.run("show", "1").wants(exitOK, "once only one subscription or price would bill it")
+	d.run("show", "1").wants(exitOK, "more than one subscription or price would bill it")
 	d.work()
 	d.has(held, heldSQL) // each claim raises the token
 
