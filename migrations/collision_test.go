@@ -73,7 +73,7 @@ func TestAnotherPayloadIsDescribed(t *testing.T) {
 	for _, level := range levels {
 		for _, tt := range []struct{ payload, keys, hint string }{
 			{`{"meter": "m", "value": 1, "timestamp": 1772366401, "note": null}`, "timestamp", "Keep the subject_ref"},
-			{`{"meter": "m", "value": 2, "timestamp": 1772366400, "more": 1}`, "more, note, value", "a subject_ref of its own"},
+			{`{"meter": "m", "value": 2, "timestamp": 1772366400, "more": 1}`, "more, note, value", "only the difference, under a new subject_ref"},
 		} {
 			conn := session(t, db, level)
 			_, err := conn.Exec(t.Context(), put("a", tt.payload))

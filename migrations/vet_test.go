@@ -55,7 +55,8 @@ func TestVet(t *testing.T) {
 		{"no zone", "stripe", now(`"timestamp": "2026-03-01T12:00:00"`), "timestamp names no time zone"},
 		{"milliseconds", "stripe", now(`"timestamp": 1772366400000`), "timestamp 1772366400000 is outside"},
 		{"float", "stripe", now(`"value": 0.30000000000000004`), "value has more than 15 digits"},
-		{"misspelt", "stripe", now(`"customer": null`, `"custmer": "cus_1"`), "customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?"},
+		{"misspelt", "stripe", now(`"customer": null`, `"custmer": "cus_1"`),
+			"customer is missing: set it to the id of Stripe's customer, as in cus_Q1; did you name it custmer?"},
 		{"empty", "stripe", `{}`, "meter is missing"},
 		{"another lane", "webhook", `{}`, ""},
 	} {

@@ -39,7 +39,7 @@ func TestPermanentErrors(t *testing.T) {
 			r.atEnd(`DROP ROLE "` + name + `"`)
 			r.config.URL = withUser(r.config.URL, name, "x")
 		}, "REPLICATION"},
-		{"bad URL", func(r *rig) { r.config.URL = "postgres://%zz" }, "correct it"},
+		{"bad URL", func(r *rig) { r.config.URL = "postgres://%zz" }, "correct the replication URL"},
 		{"bad configuration", func(r *rig) { r.config.Slot = "Weir-1" }, "configuration"},
 	}
 	for _, test := range tests {

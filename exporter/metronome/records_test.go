@@ -169,7 +169,7 @@ func TestFind(t *testing.T) {
 			t.Errorf("item %d: got %+v, want %q", i, found[i], want)
 		}
 	}
-	if !strings.Contains(found[1].Why, "keeps that: 80 for") {
+	if !strings.HasPrefix(found[1].Kept, "80 for ") || !strings.Contains(found[1].Why, found[1].Kept) {
 		t.Errorf("got %q", found[1].Why)
 	}
 	// After a 429, Metronome is left alone for a while.

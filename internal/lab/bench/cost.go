@@ -182,7 +182,7 @@ func (c *Cost) fields() []field {
 	return []field{
 		{"CPU of the relay", "µs", &c.Relay}, {"CPU of its connections' backends", "µs", &c.Statements}, {"CPU of the walsender", "µs", &c.Walsender},
 		{"CPU of the rest of Postgres", "µs", &c.Others}, {"CPU in all", "µs", &c.Sum}, {"read and write calls of the relay", "", &c.Calls},
-		{"log written", "B", &c.WALBytes}, {"pages read", "", &c.Pages},
+		{"WAL written", "B", &c.WALBytes}, {"pages read", "", &c.Pages},
 	}
 }
 

@@ -57,7 +57,7 @@ func (s Slowest) row(name string) []string {
 
 // Rows returns the report as a table.
 func (d *Drain) Rows() [][]string {
-	stream := "reading the log"
+	stream := "reading the WAL"
 	if !d.Stream {
 		stream = "without the stream"
 	}
@@ -70,7 +70,7 @@ func (d *Drain) Rows() [][]string {
 		{weir + ", " + stream, fmt.Sprintf("%.0f items/s", d.Weir), rates(d.WeirRates)},
 		{"ratio", fmt.Sprintf("%.2f", d.Ratio), measure.GoalWords("≥", d.Goal, d.Met)},
 		{"CPU an item, ratio", fmt.Sprintf("%.2f", d.CPU.Ratio)},
-		{"log written, ratio", fmt.Sprintf("%.2f", d.WAL.Ratio), measure.GoalWords("≤", d.WAL.Goal, d.WAL.Met)},
+		{"WAL written, ratio", fmt.Sprintf("%.2f", d.WAL.Ratio), measure.GoalWords("≤", d.WAL.Goal, d.WAL.Met)},
 	}
 	if d.Stream {
 		rows = append(rows, []string{"log read to its end", fmt.Sprintf("%.1f s later", median(d.ReadAfter))})
@@ -155,7 +155,7 @@ func expenses(reference string, a measure.Expense, weir string, b measure.Expens
 	}
 	return [][]string{
 		{"cost", reference, weir},
-		row("log written an item", "%.0f B", a.WALBytes, b.WALBytes),
+		row("WAL written per item", "%.0f B", a.WALBytes, b.WALBytes),
 		row("HOT updates", "%.2f", a.HOT, b.HOT),
 		row("CPU of Postgres", "%.2f s", a.PostgresCPU, b.PostgresCPU),
 		row("CPU of the client, of the relay", "%.2f s", a.RelayCPU, b.RelayCPU),

@@ -187,7 +187,7 @@ func (d *deployment) awaitLogged(message string) {
 }
 
 var (
-	endASession = regexp.MustCompile(`end that|ends it|pg_terminate_backend`)
+	endASession = regexp.MustCompile(`(?i)\bend that|\bends it|pg_terminate_backend`)
 	complaint   = regexp.MustCompile(`level=(WARN|ERROR).*`)
 )
 
@@ -210,7 +210,7 @@ func firstStart(d *deployment) {
 	d.use()
 	d.startRelay(0)
 	d.startRelay(1)
-	d.awaitLogged("counting usage")
+	d.awaitLogged(`"counting usage"`)
 	d.startPrometheus()
 	d.use()
 	d.awaitBill()

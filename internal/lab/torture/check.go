@@ -140,13 +140,14 @@ func (w *world) certain(r row, entry sandbox.Entry) string {
 	}
 	last := versions[len(versions)-1]
 	switch past := !last.first.IsZero() && last.commit.Sub(last.first) > w.plan.Horizon-backoffCap*5/4-lease; {
-	case strings.HasPrefix(r.lastError, "attempts exhausted"), strings.Contains(r.lastError, "allowed (attempts)"):
+	case strings.HasPrefix(r.lastError, "attempts exhausted"), strings.Contains(r.lastError, "has used up its attempts"):
 		if r.attempts < w.plan.Attempts {
 			return "there were attempts left"
 		}
-	case strings.HasPrefix(r.lastError, "horizon reached"), strings.Contains(r.lastError, "allowed (horizon)"), strings.HasPrefix(r.lastError, "past_horizon"):
+	case strings.HasPrefix(r.lastError, "horizon reached"), strings.Contains(r.lastError, "(horizon) has passed"),
+		strings.HasPrefix(r.lastError, "past_horizon"):
 		// These wait for longer than any backoff, and the row says until when.
-		waits := strings.Contains(r.lastError, "timestamp_ahead") || strings.Contains(r.lastError, "fails for its key")
+		waits := strings.Contains(r.lastError, "timestamp_ahead") || strings.Contains(r.lastError, "or tenant keep failing")
 		if !past && !(waits && last.next.Sub(last.first) > w.plan.Horizon-time.Millisecond) {
 			return "the horizon was far"
 		}

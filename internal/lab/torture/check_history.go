@@ -153,7 +153,7 @@ func usurped(claim, v *version, calls []call) string {
 	}
 	// The stream had no time left or no session, or the item waits for an earlier level. No request with the item has left,
 	// so it can't have cost an attempt.
-	withheld := strings.HasPrefix(cause, "paced") || strings.Contains(cause, ": no session of the stream") ||
+	withheld := strings.HasPrefix(cause, "paced") || strings.Contains(cause, "couldn't log in to Stripe's meter event stream") ||
 		strings.HasPrefix(cause, "earlier_level") || strings.HasPrefix(cause, "order_unread")
 	if withheld && v.state == machine.Pending && v.attempts < claim.attempts {
 		return ""

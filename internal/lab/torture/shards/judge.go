@@ -88,7 +88,7 @@ func (w *world) judgeBills(ctx context.Context) error {
 func (w *world) judgeLogs(context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if bytes.Contains(w.journal.Bytes(), []byte("the other database counts the same tenant")) {
+	if bytes.Contains(w.journal.Bytes(), []byte("counts this tenant's usage too")) {
 		return fmt.Errorf("%s: a relay says that another database has sent a window's item", wrongReport)
 	}
 	return nil

@@ -113,7 +113,9 @@ func (w *world) judgeBlindReports(ctx context.Context) error {
 			return err
 		}
 		// The exit code 3 would be for a difference.
-		if text := strings.ToLower(a.out.String() + a.errors.String()); a.code != 1 || !strings.Contains(text, "not compared") || !strings.Contains(text, down) {
+		text := strings.ToLower(a.out.String() + a.errors.String())
+		uncompared := strings.Contains(text, "not compared") || strings.Contains(text, "weren't compared")
+		if a.code != 1 || !uncompared || !strings.Contains(text, down) {
 			wrong = append(wrong, fmt.Errorf("%s while %s is down: %v", wrongReport, down, a))
 		}
 	}
@@ -152,11 +154,11 @@ func (w *world) judgePacks(ctx context.Context) error {
 // failures returns the checks of weir doctor that fail, each after its database. It leaves out those that have to: the
 // databases' clock isn't the machine's, and the producers have stopped a day ago.
 func (w *world) failures(ctx context.Context, args ...string) (failed []string, err error) {
-	var findings []struct{ Database, Level, What string }
+	var findings []struct{ Database, Code, Level, What string }
 	_, err = w.ask(ctx, stage.RelayRole, &findings, args...)
 	for _, f := range findings {
 		clock := strings.HasPrefix(f.What, "the database's clock is") && strings.Contains(f.What, "this machine's")
-		if f.Level == "fail" && !clock && !strings.Contains(f.What, "has fallen silent") {
+		if f.Level == "fail" && !clock && f.Code != "usage.silent" {
 			failed = append(failed, f.Database+": "+f.What)
 		}
 	}
