@@ -88,7 +88,8 @@ func (w *world) judgeBills(ctx context.Context) error {
 func (w *world) judgeLogs(context.Context) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if bytes.Contains(w.journal.Bytes(), []byte("counts this tenant's usage too")) {
+	said := func(text string) bool { return bytes.Contains(w.journal.Bytes(), []byte(text)) }
+	if said("counts this tenant's usage too") || said("the other database counts the same tenant") { // the hint, or the problem
 		return fmt.Errorf("%s: a relay says that another database has sent a window's item", wrongReport)
 	}
 	return nil
