@@ -180,7 +180,7 @@ func (d *draft) checkReplay(ctx context.Context, f inspect.Filter, replay *repla
 	if err == nil && late > 0 {
 		d.warn("Is that all?", fmt.Sprintf("No. In this time range, the lane also delivered %s enqueued before the range "+
 			"began. To include such messages, begin the range at %s.",
-			units.Plural(late, "message"), units.Time(earliest)))
+			units.Plural(late, "message"), units.Time(*earliest)))
 	}
 	return err
 }
