@@ -76,7 +76,7 @@ func TestLevelsOfARemovedMeterEnd(t *testing.T) {
 	for name, rest := range map[string][]string{"beside another meter": {usersMeter}, "the only meter": nil} {
 		t.Run(name, func(t *testing.T) {
 			s := newStoring(t)
-			s.run("usage", "end-levels", "storage").wants(exitFailed, "remove the meter")
+			s.run("usage", "end-levels", "storage").wants(exitFailed, "remove it from usage.meters")
 			s.meters(rest...)
 			s.work()
 			s.asks(26*time.Hour, "fail")
@@ -206,7 +206,7 @@ func TestMetersThatCouldBillWronglyAreAskedAbout(t *testing.T) {
 			[]string{"unit: 730h", "unit: 1h"}},
 		"a lost expiry": {"tokens: {aggregate: time_weighted, expire_after: 8h}", "tokens: {aggregate: time_weighted}",
 			[]string{"expire_after: 8h", "expire_after: 0"}},
-		"two last values": {disk, disk + ", more: {aggregate: last, repeat: true, event: disk}", []string{"its own event"}},
+		"two last values": {disk, disk + ", more: {aggregate: last, repeat: true, event: disk}", []string{"value for the setting event"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSubscribed(t, sandbox.Readings{})

@@ -117,7 +117,8 @@ psql() { command psql --no-psqlrc --quiet --tuples-only --no-align --set ON_ERRO
 	pgtest.Eventually(t, time.Minute, func() (err error) {
 		return db.Pool().QueryRow(t.Context(), `SELECT FROM weir.gauges WHERE problem IS NOT NULL`).Scan()
 	})
-	c.run("doctor").wants(exitFindings, `there is no meter "token"`, "the lane stripe, which takes only usage", "the lane hook, which no relay has", `constraint "mine"`)
+	c.run("doctor").wants(exitFindings, `the meter "token", which isn't configured`, "the lane stripe, which takes only usage",
+		"the lane hook, which no relay has", `constraint "mine"`)
 }
 
 // A relay adds up a tenant's usage of two databases, for HTTP and for a threshold. With a meter of max, it looks for

@@ -82,9 +82,9 @@ func TestLargeRawEventWaitsForAPerson(t *testing.T) {
 			s.operator.yes(append(settle, events[0].Args["id"], "--dismiss")...).wants(exitOK)
 			s.operator.yes(append(settle, events[1].Args["id"])...).wants(exitOK)
 			for _, e := range events {
-				s.operator.run(append(settle, e.Args["id"])...).wants(exitUsage, "no such usage waits")
+				s.operator.run(append(settle, e.Args["id"])...).wants(exitUsage, "no matching usage waits")
 			}
-			s.operator.run("usage", "settle", "--why", "max_value_dismissed").wants(exitUsage, "no such usage waits")
+			s.operator.run("usage", "settle", "--why", "max_value_dismissed").wants(exitUsage, "no matching usage waits")
 
 			s.sendsAll()
 			s.run("usage", "audit", "--compare").wants(exitOK)

@@ -117,14 +117,14 @@ func TestUnbilledLargeEventIsOnNoInvoice(t *testing.T) {
 	s.commits(`SELECT weir.record_usage('cus_a', 'tokens', 5000, 'large'), weir.record_usage('cus_a', 'tokens', 5)`)
 	isUnbilled("no relay has counted it")
 	s.stillWait("5000")
-	isUnbilled("waits for a person")
+	isUnbilled("you have to decide")
 	s.operator.yes(s.settling(5000, "--dismiss")...).wants(exitOK)
 	isUnbilled("has given it up")
 	s.invoicedAtTheMonthsEnd("a[{1005}]")
 }
 
 func TestSmallCorrectionOfALargeEventIsNamed(t *testing.T) {
-	const named = "correction of -900, which is already billed: billing the event gives the net 600"
+	const named = "correction of -900, which is already billed. If you bill the event too, the two add up to 600"
 	namesIt := func(s *staffed, code string) {
 		s.t.Helper()
 		if c := s.waits(code, 1500); !strings.Contains(c.Text, named) {
@@ -137,7 +137,7 @@ func TestSmallCorrectionOfALargeEventIsNamed(t *testing.T) {
 		s.commits(valuesInUsage, "-1") // of another time
 		s.stillWait("1500")
 		namesIt(s, "usage.max_value")
-		s.operator.run(s.settling(1500, "--dismiss")...).wants(exitOK, "correction of -900", "net 600")
+		s.operator.run(s.settling(1500, "--dismiss")...).wants(exitOK, "correction of -900", "add up to 600")
 		s.operator.yes(s.settling(1500)...).wants(exitOK)
 		s.sendsAll()
 		s.invoicedAtTheMonthsEnd("a[{1599}]")

@@ -243,7 +243,7 @@ lanes: {stripe: {stripe: {mapping: {version: "1", features: {chat: {meter: token
 	if want := "[{a wrong} {b wrong} {chat created} {counts wrong} {off wrong}]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
-	m.run("usage", "meters").wants(exitFindings, "has the formula count", "is deactivated", "a level can't share a meter")
+	m.run("usage", "meters").wants(exitFindings, "has the formula count", "is deactivated", "can't share a Stripe meter")
 	m.refuse.Store(http.StatusForbidden)
 	m.run("usage", "meters", "--apply").wants(exitFailed, "may read billing meters")
 }
@@ -305,8 +305,8 @@ func TestReportNamesABatch(t *testing.T) {
 	publish()
 	bills(t, m.stripe, "tokens 2")
 	m.db.Exec(t, `UPDATE weir.suspects SET reported_at = now() - interval '1 day'`)
-	expect(t, diagnose(m.cli, exitFindings), "bills", doctor.Fail, "Stripe has dropped 1 event")
-	m.run("top").wants(exitOK, "Stripe has dropped 1 event")
+	expect(t, diagnose(m.cli, exitFindings), "bills", doctor.Fail, "accepted 1 event and dropped")
+	m.run("top").wants(exitOK, "accepted 1 event and dropped")
 
 	m.run("reconcile", "--apply").wants(exitFindings, "cus_gone")
 	m.yes("reconcile", "--customer", "cus_gone", "--missing", "1", "--reason", "no such customer").wants(exitOK)

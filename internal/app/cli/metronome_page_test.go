@@ -120,5 +120,5 @@ func TestMetronomePage(t *testing.T) {
 	if want := []string{"acme tokens map[model:large value:700]", "acme tokens map[value:1250]"}; !slices.Equal(got, want) {
 		t.Errorf("Metronome has %q, want %q", got, want)
 	}
-	c.run("config", "check", "--set", "lanes.billing.horizon=816h").wants(exitUsage, "may forget an identifier")
+	c.run("config", "check", "--set", "lanes.billing.horizon=816h").wants(exitUsage, "policy.lease", "bill it twice")
 }

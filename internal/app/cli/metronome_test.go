@@ -92,7 +92,7 @@ func TestMetronomeSums(t *testing.T) {
 	m.run("reconcile").wants(exitFindings, "Metronome has 5 more", "no customer with this id or ingest alias", "no billable metric")
 	m.run("status").wants(exitOK, "Metronome's sums differ from weir's in 3 hours")
 	m.db.Exec(t, `UPDATE weir.drifts SET found_at = now() - interval '1 day'`)
-	if r := m.run("doctor").wants(exitFindings, "3 hours differ from Metronome's sums"); strings.Contains(r.stdout, "Stripe") {
+	if r := m.run("doctor").wants(exitFindings, "3 hours of sent usage differ from Metronome's sums"); strings.Contains(r.stdout, "Stripe") {
 		t.Errorf("doctor speaks of Stripe:\n%s", r.stdout)
 	}
 	m.confirm("reconcile", m.run("reconcile", "--customer", "acme", "--meter", "tokens", "--acknowledge").wants(exitOK, "Metronome's surplus of 5")).wants(exitOK)
@@ -147,7 +147,7 @@ func TestMetronomeSearch(t *testing.T) {
 	m.sandbox.Refuse(0, metronome.Ingest)
 
 	m.sandbox.Refuse(http.StatusTooManyRequests, metronome.Search)
-	m.run("recover").wants(exitOK, "can't resolve 2 items", "a request to Metronome failed")
+	m.run("recover").wants(exitOK, "what became of 2 items", "a request to Metronome failed")
 	m.sandbox.Refuse(0, metronome.Search)
 	var preview *result
 	pgtest.Eventually(t, time.Minute, func() bool { // once reconcile.grace is over
@@ -179,7 +179,7 @@ func TestMetronomeMetricsAtTheStart(t *testing.T) {
 		}
 		return nil
 	})
-	m.run("doctor").wants(exitOK, "what Metronome counts in lane billing isn't verified")
+	m.run("doctor").wants(exitOK, "can't verify that Metronome counts the usage of lane billing")
 }
 
 // In shadow mode, weir compares its count with what another job has sent to Metronome, and sends nothing.

@@ -146,7 +146,7 @@ func TestRemovalAsDocumented(t *testing.T) {
 		for line := range strings.Lines(block[1]) {
 			if strings.Contains(line, "--flush") {
 				h.run("run", "--once").wants(exitOK)
-				h.run("migrate", "remove").wants(exitFailed, "windows with usage that is in no item: 2")
+				h.run("migrate", "remove").wants(exitFailed, "with unsent usage: 2")
 			}
 			if strings.Contains(line, "TOKEN") {
 				if got := h.text(`SELECT count(*)::text FROM weir.deliveries WHERE state = 'accepted'`); got != "3" {
@@ -258,7 +258,7 @@ func TestPollingBesideSynchronousStandbys(t *testing.T) {
 	s.start()
 	const why = "synchronous_standby_names is '*'"
 	pgtest.Eventually(t, time.Minute, func() bool {
-		return strings.Contains(s.said.String(), why) && strings.Contains(s.run("status").stdout, "weir must not stream: "+why)
+		return strings.Contains(s.said.String(), why) && strings.Contains(s.run("status").stdout, "can't use the WAL here: "+why)
 	})
 	s.run("status").wants(exitOK)
 	found := diagnose(s.cli, exitOK, "--offline")

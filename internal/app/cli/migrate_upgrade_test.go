@@ -88,31 +88,31 @@ func TestUpgradeNamesOnlyTheStepsThatApply(t *testing.T) {
 		{130, `usage: {merge_after: 2d}`, "", "usage.merge_after no longer exists"},
 		{118, f(stripe, "", "stream: false"), "", "lane stripe has stream: false"},
 		{130, f(stripe, "", "stream: auto"), f(item, "1", "5") + tried, ""},
-		{130, f(stripe, "", "stream: true"), f(item, "1", "5") + tried, "another value of stream"},
+		{130, f(stripe, "", "stream: true"), f(item, "1", "5") + tried, "another value of the setting stream"},
 		{130, f(stripe, "", "stream: true"), "", ""},
-		{118, f(stripe, "", "rate: 400"), "", "lane stripe has a rate"},
+		{118, f(stripe, "", "rate: 400"), "", "stripe.rate"},
 		{130, f(stripe, "keep: 36d,", ""), "", "keep: 36d"},
 		{130, f(stripe, "keep: 400d,", ""), "", ""},
-		{130, f(stripe, "", ""), live, "without a home"},
+		{130, f(stripe, "", ""), live, "home is missing"},
 		{130, "home: production", live, ""},
-		{118, f(hook, ""), "", "lane hook has an order"},
+		{118, f(hook, ""), "", "lane hook sends in order"},
 		{130, f(hook, "reject_statuses: [400]"), "", ""},
 		{118, `lanes: {q: {type: sqs, sqs: {queue_url: "http://127.0.0.1:1/123456789012/q.fifo"}}}`, "", "FIFO"},
-		{118, f(kafka, "broker.invalid", ""), "", "now takes TLS"},
+		{118, f(kafka, "broker.invalid", ""), "", "requires TLS"},
 		{130, f(kafka, "broker.invalid", "tls: true"), "", ""},
 		{130, f(kafka, "127.0.0.1", ""), "", ""},
-		{118, `usage: {meters: {seats: {aggregate: max}}}`, "", "meter seats doesn't say repeat"},
+		{118, `usage: {meters: {seats: {aggregate: max}}}`, "", "meter seats lacks the setting repeat"},
 		{118, `usage: {meters: {a: {aggregate: last, repeat: true}, b: {event: a}}}`, "", "meter a, b shares"},
-		{118, readmeSettings, levels, "meter gb has levels"},
+		{118, readmeSettings, levels, "meter gb still has levels"},
 		{130, `usage: {meters: {gb: {aggregate: time_weighted}}}`, levels, ""},
 		{130, `usage: {meters: {gb: {aggregate: time_weighted, dimensions: [zone]}}}`, "", "meter gb has dimensions"},
 		{130, f(table, "", "", "at: at"), "", ""},
-		{118, f(table, "", "", "at: local_at"), "", "usage.tables.calls has a time without a zone"},
+		{118, f(table, "", "", "at: local_at"), "", "usage.tables.calls has a date or time column without"},
 		{130, f(table, "", "", "at: at"), deleted, "usage.tables.calls get deleted"},
 		{130, f(table, "", "", "at: at, reinserted: adds"), deleted, ""},
-		{130, f(table, "aggregate: max, repeat: false", "since: 2026-01-01T00:00:00Z", "at: at"), "", "meter n has since"},
+		{130, f(table, "aggregate: max, repeat: false", "since: 2026-01-01T00:00:00Z", "at: at"), "", "meter n bills a table's existing rows"},
 		{130, f(table, "", "since: 2026-01-01T00:00:00Z", "at: at"), "", ""},
-		{118, f(emptied, ""), "", "subscriptions.calls that meet no"},
+		{118, f(emptied, ""), "", "subscriptions.calls that match the where condition of no item"},
 		{130, f(emptied, "unmatched: skip,"), "", ""},
 		{118, "", f(item, "v2", "5"), "mapping_version 'v2'"},
 		{118, "", f(item, "1", "-5") + `UPDATE weir.deliveries SET state = 'quarantined', from_state = state,
@@ -146,7 +146,7 @@ func TestMigrateUpPreviewsTheSteps(t *testing.T) {
 	old := withSettings(t, db.URL(), lane+"\nusage: {merge_after: 2d}\npolicy: {attempts: 3}")
 	all := []string{"usage.merge_after", "write max_attempts", "keep: 36d", "stop all relays"}
 	old.run("migrate", "up").wants(exitUsage, all...)
-	old.yes("migrate", "up").wants(exitUsage, "correct the old names")
+	old.yes("migrate", "up").wants(exitUsage, "update the outdated settings")
 	old.run("status").wants(exitFailed, all...)
 	old.run("doctor").wants(exitFindings, all...)
 

@@ -19,7 +19,7 @@ func TestFirstAdviceAboutAMistypedMeterBillsItsUsage(t *testing.T) {
 	d.run("show", "2").wants(exitOK, `weir replace 2 --payload '{"meter":"…"}'`)
 	queue := d.run("queue").stdout
 	first := regexp.MustCompile(`(?m)^ +weir ([^#\n]+)`).FindStringSubmatch(queue)
-	if first == nil || !strings.Contains(queue, "usage without a price isn't billed") {
+	if first == nil || !strings.Contains(queue, "A price doesn't bill usage from before") {
 		t.Fatal(queue)
 	}
 	command := strings.NewReplacer("…", "tokens", "'", "").Replace(first[1])

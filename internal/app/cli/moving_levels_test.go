@@ -29,7 +29,7 @@ func TestLastLevelStaysInItsAccount(t *testing.T) {
 			r.deploy(slip)
 			r.use(2*time.Hour, "c", "disk", 12)
 			if slip.lane == usual.lane { // the meter can't keep its account
-				r.keepsItsMeters("Its usage waits")
+				r.keepsItsMeters("usage is kept, but isn't billed")
 			}
 			r.keepsItsMeters(`"lane: stripe"`, "weir usage cutover")
 			r.has("10", `SELECT sum((payload ->> 'value')::int)::text FROM weir.items WHERE state IN ('accepted', 'confirmed')`)
@@ -75,8 +75,8 @@ func TestStoredLastValuesShareNoEvent(t *testing.T) {
 	s.use(time.Hour, "c", "disk", 100)
 	s.use(time.Hour, "c", "tokens", 7)
 	s.sandbox.SetTime(time.Now())
-	s.run("run", "--once", "--flush").wants(exitOK, "its own event", "under one meter")
-	s.run("migrate", "up").wants(exitOK, "QUESTION", "its own event")
+	s.run("run", "--once", "--flush").wants(exitOK, "value for the setting event", "under one meter")
+	s.run("migrate", "up").wants(exitOK, "QUESTION", "value for the setting event")
 	s.has("tokens 7", `SELECT string_agg(concat_ws(' ', payload ->> 'meter', payload ->> 'value'), ', ') FROM weir.outbox`)
 
 	s.meters(disk + ", dimensions: [kind]}")

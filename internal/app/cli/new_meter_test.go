@@ -52,7 +52,7 @@ func TestAdviceAboutAMeterThatComesAfterItsUsage(t *testing.T) {
 	}
 	t.Run("with its own time", func(t *testing.T) {
 		d := newMeterComesLate(t, "flexible")
-		preview := d.run(advisedInQueue(d, "or send it with its own time")...).wants(exitOK).stdout
+		preview := d.run(advisedInQueue(d, "or keep the timestamp")...).wants(exitOK).stdout
 		token := regexp.MustCompile(`--token (\S+)`).FindStringSubmatch(preview)[1]
 		d.run("requeue", "--yes", "--token", token, "--reason", "as advised").wants(exitOK)
 		d.compareNow()

@@ -134,7 +134,7 @@ func TestNightInABrowser(t *testing.T) {
 
 	n.Check()
 	p.Click("Record")
-	p.Wait("5 actions", "19 asked for, 19 done, 0 left")
+	p.Wait("5 actions", "19 asked for, 19 done, 0 skipped")
 	p.Click("Overview")
 	p.Wait("Nothing needs you.")
 }

@@ -160,7 +160,7 @@ func TestCopyThatLooksLikeTheOriginal(t *testing.T) {
 	clone.relay()
 	clone.has(map[string]int{"accepted": 2, "uncertain already_counted": 3})
 	stripe.wantBilled(t, 5)
-	expect(t, diagnose(clone.cli, exitFindings), "old items", doctor.Fail, "this database may be a copy")
+	expect(t, diagnose(clone.cli, exitFindings), "old items", doctor.Fail, "database may be a copy")
 
 	clone.confirm("the original is gone", "recover", "--lane", "stripe", "--error", "already_counted").wants(exitOK)
 	clone.has(map[string]int{"accepted": 2, "accepted already_counted": 3})
@@ -303,7 +303,7 @@ func TestOldItemsThatNeedAPerson(t *testing.T) {
 			found := diagnose(v.cli, exitFindings)
 			expect(t, found, "old items", doctor.Fail, tt.says)
 
-			_, advice, _ := strings.Cut(found["old items"].Fix, ": weir ")
+			_, advice, _ := strings.CutLast(found["old items"].Fix, ": weir ")
 			var preview struct{ Token string }
 			v.run(append(strings.Fields(advice), "--json")...).wants(exitOK).json(&preview)
 			yes := []string{"recover", "--yes", preview.Token, "--reason", "no copy has run"}

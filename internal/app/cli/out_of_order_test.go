@@ -88,7 +88,7 @@ func TestReplaceCountsTheLaterItemsOfAKey(t *testing.T) {
 
 	s.deliver("a/packed", "a/shipped", "d/paid")
 	s.commit("b/shipped") // a copy would wait behind it
-	const warning = "OUT OF ORDER: 2 items would arrive after 3 later items of the same key, such as item 1 after item 6."
+	const warning = "OUT OF ORDER: 2 items would arrive after 3 later items of the same ordering key, such as item 1 after item 6."
 	s.run("replace", "--lane", "events").wants(exitOK, warning)
 	s.run("replace", "1", "2", "--payload", `{"fixed": true}`).wants(exitOK, warning)
 	s.run("replace", "2", "--json").wants(exitOK, `"later_items"`)
@@ -101,7 +101,7 @@ func TestReplaceCountsTheLaterItemsOfAKey(t *testing.T) {
 	s.db.Exec(t, `SELECT setval(pg_get_serial_sequence('weir.outbox', 'id'), 5000000)`)
 	s.commit("c/returned")
 	s.run("replace", "1").wants(exitOK, "after at least 2 later items")
-	s.run("replace", "4").wants(exitOK, "too many have come since")
+	s.run("replace", "4").wants(exitOK, "too many later items")
 }
 
 func TestHoldReleaseAndRecoverCountLaterItems(t *testing.T) {

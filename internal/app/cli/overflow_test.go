@@ -206,7 +206,7 @@ func TestMeterThatGoesAwayUnderOverflow(t *testing.T) {
 	if rejected := d.count("state = 'rejected'"); rejected == 0 || d.count("state = 'accepted'") > 0 {
 		t.Fatalf("%d items are rejected, and the stream has dropped %d", rejected, dropped)
 	}
-	d.run("status").wants(exitOK, "Not billed until somebody acts")
+	d.run("status").wants(exitOK, "Not billed until you")
 	d.run("queue").wants(exitOK, "weir replace")
 	// The customer's later rows have the same values, so they might be corrections by hand.
 	var preview struct{ Token string }
@@ -269,11 +269,11 @@ func TestRefusedCustomerStaysOffTheStream(t *testing.T) {
 }
 
 func TestNothingOverflowsWithoutErrorReports(t *testing.T) {
-	const words = "may not read Stripe's error reports"
+	const words = "isn't allowed to read Stripe's error reports"
 	t.Run("from the start", func(t *testing.T) {
 		d := newBusyDay(t, nil, "cus_large")
 		d.put(refusing(reportsEndpoint, http.StatusForbidden, "forbidden"))
-		d.run("config", "show").wants(exitOK, "the lane polls while its items take the stream")
+		d.run("config", "show").wants(exitOK, "polls for error reports while it sends")
 		d.relay()
 		if streamed := d.send("cus_large", 60); streamed > 0 {
 			t.Errorf("%d items took the stream", streamed)

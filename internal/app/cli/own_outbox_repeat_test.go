@@ -39,7 +39,7 @@ subscriptions:
 
 	const refused = "may be billed twice, so nothing was done"
 	replace := []string{"replace", ids[1], "--payload", `{"value": 20}`, "--reason", "a new event"}
-	b.run("requeue", ids[0]).wants(exitOK, "no destination recognises it", "Add --may-bill-twice")
+	b.run("requeue", ids[0]).wants(exitOK, "can't recognise it as a duplicate", "Add --may-bill-twice")
 	b.confirm("a new event", "requeue", "--reason-code", "maybe_sent_before").wants(exitUsage, refused)
 	b.confirm("a new event", "requeue", ids[0]).wants(exitUsage, refused)
 	b.yes(replace...).wants(exitUsage, refused)

@@ -112,7 +112,7 @@ func TestOutboxTableFromStartToEnd(t *testing.T) {
 	const completion = `INSERT INTO outbox (tenant, kind, payload) VALUES ('acme', 'completion', '{"customer": "cus_1", "input": 7, "output": 9}')`
 	c, db, edit := withTables(t, volume[0].text, nullLanes+volume[1].text)
 	db.Exec(t, `INSERT INTO outbox (tenant, kind, payload, created_at) VALUES ('acme', 'signup', '{}', now() - interval '50 hours')`)
-	c.run("doctor", "--offline").wants(exitFindings, "differs from subscriptions.outbox")
+	c.run("doctor", "--offline").wants(exitFindings, "differs from the setting subscriptions.outbox")
 	c.run("run", "--once").wants(exitFailed, "run weir migrate up")
 
 	var preview Upgrade
@@ -165,7 +165,7 @@ func TestOutboxTablesOfTwoDatabases(t *testing.T) {
 		finds(t, db, `SELECT subject_ref FROM weir.items`, label+"/public.outbox:1")
 	}
 	databases["us"].Exec(t, `UPDATE weir.outbox_tables SET origin = NULL`) // as release 0.7.0 has stored it
-	if output := c.run("doctor", "--offline").stdout; strings.Count(output, "can collide") != 1 || strings.Contains(output, "differs") {
+	if output := c.run("doctor", "--offline").stdout; strings.Count(output, "can get the same identifier") != 1 || strings.Contains(output, "differs") {
 		t.Errorf("want one warning of a collision:\n%s", output)
 	}
 }

@@ -70,7 +70,7 @@ func TestLateEdgeLeavesALineInDoubt(t *testing.T) {
 	pgtest.Long(t)
 	s := lateStart(t, false)
 	s.invoiced("c[{20} {15}]")
-	s.run("invoices").wants(exitFindings, "so 11 may be usage of either side", "0 equal, 0 differ")
+	s.run("invoices").wants(exitFindings, "11 units may be on the wrong invoice", "0 equal, 0 differ")
 	s.run("doctor").wants(exitFindings, "11 of tokens", "20 of seats")
 	s.run("invoices", "carry").wants(exitFailed, "none of this usage can be carried")
 	var preview struct{ Token string }

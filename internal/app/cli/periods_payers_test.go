@@ -55,7 +55,7 @@ func TestSteadyLevelHasNotFallenSilent(t *testing.T) {
 	s.use(-50*time.Hour, "a", "disk", 0)
 	s.work()
 	said := s.run("doctor", "--json").stdout
-	if !strings.Contains(said, "tokens has fallen silent") || strings.Contains(said, "disk has fallen silent") {
+	if !strings.Contains(said, "tokens seems to get no more usage") || strings.Contains(said, "disk seems to get no more usage") {
 		t.Errorf("want only the sum to be silent, got %s", said)
 	}
 }

@@ -91,7 +91,7 @@ func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
 		t.Error(out)
 	}
 	us.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('awaited', now() - interval '2 hours'))::json WHERE kind = 'periods/stripe'`)
-	s.says("lane stripe has got no billing periods from database eu", "doctor", "--offline", "--database", "us")
+	s.says("billing periods from database eu, but has received none", "doctor", "--offline", "--database", "us")
 
 	s.list("eu", "us", "ap!")
 	s.relays("eu", "us")
@@ -108,7 +108,7 @@ func TestEachDatabaseGetsItsOwnPeriods(t *testing.T) {
 	s.relays("eu")
 	ap.edges("c 60 period {tokens}, c 1500 period {tokens}")
 	us.db.Exec(t, `UPDATE weir.audits SET result = (result::jsonb || jsonb_build_object('given', now() - interval '2 hours'))::json WHERE kind = 'periods/stripe'`)
-	s.run("doctor", "--offline", "--database", "us").wants(exitFindings, "has got no billing periods from database eu for 2")
+	s.run("doctor", "--offline", "--database", "us").wants(exitFindings, "from database eu, but has received none for 2h")
 }
 
 // A listing doesn't show that a price has changed, so a database that becomes the first must not start from one.
@@ -155,9 +155,9 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 
 	s.list("eu", "us!")
 	s.run("invoices").wants(exitFailed, "0 equal, 0 differ", "The comparison is incomplete: database us: ")
-	s.run("invoices", "late").wants(exitFindings, "not compared now", "database us", " 7 still unsent", "weir status")
-	s.run("invoices", "write-off").wants(exitFailed, "not compared", "database us")
-	s.run("invoices", "carry").wants(exitFailed, "not compared", "database us")
+	s.run("invoices", "late").wants(exitFindings, "may be out of date", "database us", " 7 still unsent", "weir status")
+	s.run("invoices", "write-off").wants(exitFailed, "can't be compared", "database us")
+	s.run("invoices", "carry").wants(exitFailed, "can't be compared", "database us")
 	s.in["eu"].db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
 	s.run("run", "--once", "--database", "eu").wants(exitOK)
 	s.says("not compared: database us: ", "doctor", "--offline", "--database", "eu")
@@ -165,7 +165,7 @@ func TestInvoicesOfSeveralDatabases(t *testing.T) {
 
 	s.list("eu", "us")
 	s.in["us"].db.Exec(t, `UPDATE weir.home SET history = split_part(history, '/', 1) || '/00000001/1', seen_at = now()`)
-	s.run("invoices").wants(exitFailed, "database us: it is a copy of another one", "weir adopt --database us")
+	s.run("invoices").wants(exitFailed, "database us: this database is a copy of another database", "weir adopt --database us")
 }
 
 // The tenant's period goes on in the other database, which alone repeats its level in the next one.

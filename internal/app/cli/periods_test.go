@@ -248,7 +248,8 @@ func TestConflictingPeriodsFailDoctor(t *testing.T) {
 	s.edges("hand 0 period, hand 1200 period, hand 1440 period {seats}, two 0 period {seats}, two 1440 period {seats}, two 1500 period {seats}")
 	s.db.Exec(t, `INSERT INTO weir.edges SELECT tenant_key, max(at), 'period', '{tokens}' FROM weir.edges WHERE tenant_key = 'cus_two' GROUP BY 1`)
 	s.has("{seats,tokens}", `SELECT meters::text FROM weir.edges WHERE tenant_key = 'cus_two' AND learnt IS NULL`)
-	s.run("doctor").wants(exitFindings, "seats of cus_hand will be billed twice", "delete that row of weir.edges", "seats of cus_two will be billed twice")
+	s.run("doctor").wants(exitFindings, "seats will be billed twice for tenant cus_hand", "weir.edges", "delete the row",
+		"seats will be billed twice for tenant cus_two")
 }
 
 func TestPeriodsNeedPermissions(t *testing.T) {

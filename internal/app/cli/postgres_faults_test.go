@@ -38,7 +38,7 @@ func TestHungWalsenderIsNoticed(t *testing.T) {
 		}
 		return err
 	})
-	c.run("doctor", "--offline").wants(exitFindings, "no relay streams", "probably hangs")
+	c.run("doctor", "--offline").wants(exitFindings, "no relay reads the WAL", "probably hangs")
 	if out := c.run("status").stdout; !strings.Contains(out, "OUT OF DATE") {
 		t.Errorf("the status shows old counts as current:\n%s", out)
 	}

@@ -27,7 +27,8 @@ func TestQueueCountsHeldItemsOnce(t *testing.T) {
 	s.enqueueFor(time.Hour, "tokens", "600", "")
 	s.reset(sub)
 	s.run("run", "--once")
-	if queue := s.run("queue").stdout; !strings.Contains(queue, "Waiting for a person: 2 items.") || !strings.Contains(queue, "lacks held items") {
+	queue := s.run("queue").stdout
+	if !strings.Contains(queue, "to act: 2 items.") || !strings.Contains(queue, "on hold have missed their invoice") {
 		t.Errorf("got:\n%s", queue)
 	}
 }

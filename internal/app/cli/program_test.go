@@ -62,7 +62,7 @@ func TestUsage(t *testing.T) {
 func TestUnreachable(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u:hunter2@127.0.0.1:1/d")
-	r := c.run("list").wants(exitFailed, "connect to postgres://u:xxxxx@127.0.0.1:1/d", "check that the server runs and that database.url names it")
+	r := c.run("list").wants(exitFailed, "connect to postgres://u:xxxxx@127.0.0.1:1/d", "check that the server runs", "database.url")
 	if strings.Contains(r.stdout+r.stderr, "hunter2") {
 		t.Error("the password is in the output")
 	}

@@ -54,7 +54,7 @@ func TestNoPagePromisesABillInABrowser(t *testing.T) {
 			t.Helper()
 			tab.Wait(texts...)
 			tab.Screenshot(filepath.Join(t.ArtifactDir(), fmt.Sprint(name, "-", width, ".png")))
-			if text := tab.Text(); strings.Contains(text, "Who is billed") || strings.Contains(text, "Nothing: ") {
+			if text := tab.Text(); strings.Contains(text, "Who is billed") || strings.Contains(text, "Nothing to do: ") {
 				t.Errorf("%s says:\n%s", name, text)
 			}
 		}

@@ -22,6 +22,12 @@ func (d *invoicedDay) awaited(name string) string {
 	return report.Bills[0].Awaited()
 }
 
+// inOneLine leaves one space between the output's words, so that the widths of columns don't matter.
+func (r *result) inOneLine() *result {
+	r.stdout = strings.Join(strings.Fields(r.stdout), " ")
+	return r
+}
+
 // Whatever keeps usage off the invoices, the preview, the item and the customer's bill say the same.
 func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
 	for name, tt := range map[string]struct {
@@ -49,11 +55,11 @@ func TestAllOutputsKnowWhatNoInvoiceBills(t *testing.T) {
 			d.sendAt(28 * time.Hour)
 			d.compareNow()
 			d.run("explain", "cus_c").wants(exitOK, "weir expects no invoice", tt.why, "What to do: ", "a price for tokens")
-			d.run("status").wants(exitOK).omits("no subscription yet") // it is free, or has its ticket
+			d.run("status", "--json").wants(exitOK).omits("payers.not_subscribed_yet") // it is free, or has its ticket
 			if got := d.awaited("cus_c"); got != "weir expects none" {
 				t.Errorf("on the invoice: %s", got)
 			}
-			shown := d.run("show", "1").wants(exitOK, "no invoice bills it", tt.why).omits("Nothing:")
+			shown := d.run("show", "1").wants(exitOK, "no invoice bills it", tt.why).omits("Nothing to do:")
 			if strings.Contains(shown.stdout, "waits for a decision") != tt.asks {
 				t.Errorf("it asks: %t, and says:\n%s", tt.asks, shown.stdout)
 			}
@@ -91,12 +97,12 @@ func TestNewCustomerWithoutASubscriptionIsNamedAtOnce(t *testing.T) {
 	d.env = append(d.env, "WEIR_RECONCILE_INTERVAL=1h")
 	d.sendAt(now)
 	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
-	d.run("status").wants(exitOK, "no subscription yet: some `tokens` of `cus_payer`.").omits("cus_gone", "cus_free")
+	d.run("status").wants(exitOK, "its customer yet: some `tokens` of `cus_payer`.").omits("cus_gone", "cus_free")
 	d.env = d.env[:len(d.env)-1]
 	d.db.Exec(t, `UPDATE weir.audits SET next_at = now()`)
 
 	d.compareNow()
-	const named = "no subscription yet: 900 `tokens` of `cus_payer`, 450 `tokens` of `cus_unknown`."
+	const named = "its customer yet: 900 `tokens` of `cus_payer`, 450 `tokens` of `cus_unknown`."
 	d.run("status").wants(exitOK, named).omits("cus_gone", "cus_free")
 	d.asksNothing()
 	for _, name := range []string{"cus_payer", "cus_unknown"} {
@@ -107,7 +113,7 @@ func TestNewCustomerWithoutASubscriptionIsNamedAtOnce(t *testing.T) {
 	d.subscribe(time.Since(d.zero), "payer", "flexible", "tokens")
 	d.configure("usage: {" + readmeMeters + ", unbilled: {free: [no_subscription]}}")
 	d.compareNow()
-	d.run("status").wants(exitOK).omits("no subscription yet")
+	d.run("status", "--json").wants(exitOK).omits("payers.not_subscribed_yet")
 	d.asksNothing()
 }
 
@@ -127,7 +133,7 @@ func TestCustomerWhoSubscribesAwaitsAnInvoice(t *testing.T) {
 		t.Errorf("on the invoice: %s", got)
 	}
 	d.run("show", "1").wants(exitOK, "had no subscription at that time")
-	d.run("show", "3").wants(exitOK, "Nothing:")
+	d.run("show", "3").wants(exitOK, "Nothing to do:")
 	d.enqueueTokens(29*time.Hour, "c", 5)
 	d.confirm("a dispute", "hold", "4").wants(exitOK)
 	d.run("release", "4").wants(exitOK, "the first invoice closes at")
@@ -153,9 +159,9 @@ func TestLateItemWaitsForTheDecisionAboutItsLine(t *testing.T) {
 	b.run("run", "--once").wants(exitOK)
 	enqueue(7)
 	b.run("run", "--once").wants(exitOK, "accepted=1")
-	b.run("show", "1").wants(exitOK, "waits for a decision", "weir invoices late --customer cus_1").omits("Nothing:")
+	b.run("show", "1").wants(exitOK, "You must decide", "weir invoices late --customer cus_1").omits("Nothing to do:")
 	b.yes("invoices", "write-off", "--waived", "--reason", "too little").wants(exitOK)
-	b.run("show", "1").wants(exitOK, "Nothing:")
+	b.run("show", "1").wants(exitOK, "Nothing to do:")
 }
 
 func TestPauseSaysWhenTheNextInvoiceCloses(t *testing.T) {
@@ -189,11 +195,11 @@ func TestPreviewPromisesOnlyWhatHasAPrice(t *testing.T) {
 	for i, customer := range []string{"words", "both", "later"} {
 		d.enqueueQuarantined(time.Hour, customer, 10+i, "meter_unknown")
 	}
-	d.run("requeue", "2").wants(exitOK, "Unknown: ", "weir hasn't followed the subscriptions")
+	d.run("requeue", "2").wants(exitOK, "Unknown: ", "weir hasn't read the subscriptions")
 	d.work()
 	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
 	d.run("requeue", "1").wants(exitOK, "No. Customer cus_words had no price for this meter", "but bill nothing")
-	d.run("requeue", "2").wants(exitOK, "Will it be billed?  Yes", "The first invoice closes")
+	d.run("requeue", "2").inOneLine().wants(exitOK, "Will it be billed? Yes", "The first invoice closes")
 	d.run("requeue", "3").wants(exitOK, "Probably not: customer cus_later had no price for this meter")
 
 	d.db.Exec(t, `
@@ -227,10 +233,10 @@ func TestCancellationLeavesTheInvoiceInDoubt(t *testing.T) {
 	d.ask(time.Since(d.zero)-2*time.Second, http.MethodDelete, "/v1/subscriptions/"+gone.ID, "")
 	d.work()
 	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = ''`) // as if the search for gaps had yet to come round
-	d.run("show", "1").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_gone").omits("Nothing:")
+	d.run("show", "1").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_gone").omits("Nothing to do:")
 	d.run("requeue", "3").wants(exitOK, "Unknown. The subscription of cus_gone had ended")
-	d.run("show", "2").wants(exitOK, "Nothing:")
-	d.run("explain", "cus_gone").wants(exitOK, "What to do: weir invoices --customer cus_gone", "bill it by hand")
+	d.run("show", "2").wants(exitOK, "Nothing to do:")
+	d.run("explain", "cus_gone").wants(exitOK, "What to do: run weir invoices --customer cus_gone", "bill it by hand")
 	d.run("explain", "cus_stays").wants(exitOK).omits("What to do")
 }
 
@@ -247,12 +253,12 @@ func TestNoBillIsPromisedAcrossAChangeOfTheSubscription(t *testing.T) {
 		customer, with, change string
 		says                   string
 	}{
-		{customer: "usual", says: "Will it be billed?  Yes"},
+		{customer: "usual", says: "Will it be billed? Yes"},
 		{customer: "trial", with: "&trial_period_days=14", says: "unless the subscription is in a trial"},
 		{customer: "tried", with: fmt.Sprint("&trial_end=", d.zero.Add(changed).Unix()), says: "Probably not: customer cus_tried was in a trial"},
 		{customer: "swapped", change: "items[0][id]=ITEM&items[0][price]=" + dearer, says: "Probably not. The price of cus_swapped for tokens was replaced"},
 		{customer: "removed", with: words, change: "items[0][id]=ITEM&items[0][deleted]=true", says: "Probably not. The price of cus_removed for tokens was removed"},
-		{customer: "reset", change: "billing_cycle_anchor=now", says: "If its billing cycle was reset then, the invoice is final already"},
+		{customer: "reset", change: "billing_cycle_anchor=now", says: "was reset then, the invoice is final already"},
 		{customer: "voided", change: "pause_collection[behavior]=void", says: "or its collection is paused"},
 	}
 	var subs []stripeObject
@@ -277,13 +283,13 @@ func TestNoBillIsPromisedAcrossAChangeOfTheSubscription(t *testing.T) {
 	d.db.Exec(t, `DELETE FROM weir.invoice_lines WHERE invoice = '' OR period_end < now()`) // as if the comparison had yet to come round
 
 	for i, c := range cases {
-		d.run("requeue", fmt.Sprint(i+1)).wants(exitOK, c.says)
+		d.run("requeue", fmt.Sprint(i+1)).inOneLine().wants(exitOK, c.says)
 	}
 	d.run("requeue", "8").wants(exitOK, "No. The price for tokens had been removed").omits("had ended", "has ended")
-	d.run("requeue", "9").wants(exitOK, "Will it be billed?  Yes")
-	d.run("show", "10").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_swapped").omits("Nothing:")
-	d.run("show", "11").wants(exitOK, "no subscription of cus_nobody", "subscribe cus_nobody").omits("Nothing:")
-	d.run("show", "12").wants(exitOK, "Nothing:")
+	d.run("requeue", "9").inOneLine().wants(exitOK, "Will it be billed? Yes")
+	d.run("show", "10").wants(exitOK, "may get on no invoice", "weir invoices --customer cus_swapped").omits("Nothing to do:")
+	d.run("show", "11").wants(exitOK, "no subscription of cus_nobody", "subscribe cus_nobody").omits("Nothing to do:")
+	d.run("show", "12").wants(exitOK, "Nothing to do:")
 	d.run("explain", "cus_removed").wants(exitOK, "price had been removed", "What to do: ").omits("had ended")
 
 	d.confirm("the meter exists", "requeue", "1", "2", "3", "4", "5", "6", "7").wants(exitOK)

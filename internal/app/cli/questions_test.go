@@ -171,7 +171,7 @@ func TestDowngradeAtTheRenewalIsANote(t *testing.T) {
 				t.Fatalf("weir expects the renewal at %v", renewal)
 			}
 			s.record(5, renewal)
-			s.run("doctor").wants(exitOK, "dated at its next renewal")
+			s.run("doctor").wants(exitOK, "dated at the tenant's next renewal")
 			if status := s.run("usage", "status").stdout; strings.Contains(status, "held") {
 				t.Errorf("weir usage status says\n%s", status)
 			}

@@ -26,7 +26,7 @@ func TestReconcile(t *testing.T) {
 	b.run("reconcile", "--apply").wants(exitFindings, "Confirmed 1 item.")
 	b.state(good, machine.Confirmed)
 	b.state(bad, machine.Accepted)
-	b.run("status").wants(exitOK, "Stripe's sums differ from weir's in 1 hour (Stripe has more in 0, weir in 1")
+	b.run("status").wants(exitOK, "Stripe's sums differ from weir's in 1 hour (Stripe has more in 0, weir has more in 1")
 	var got struct {
 		Lanes []struct{ Buckets []reconcile.Comparison }
 	}
@@ -60,7 +60,7 @@ VALUES ('stripe', 'live', 'tokens', 'cus_9', '2026-01-01T10:00Z', 'sum', 1, 2, '
        ('former', 'test', 'calls', 'cus_7', '2026-01-01T10:00Z', 'count', 3, 2, 'weir', '', '[]', 'infinity', now())`)
 	b.db.Exec(t, `INSERT INTO weir.suspects (exporter, event_id, code, detail, events) VALUES ('former', 'evt_7', 'archived_meter', 'archived_meter: gone', 4)`)
 	b.run("status").wants(exitOK, "stripe: Stripe's sums differ from weir's in 1 hour", "former: Stripe's sums differ from weir's in 1 hour",
-		"1 reported failure to resolve: weir reconcile list")
+		"1 reported failure still to resolve", "weir reconcile list")
 	b.run("reconcile", "list").wants(exitOK, "cus_9", "cus_8", "former *", "evt_7", "4 unnamed events")
 	if out := b.run("reconcile", "list", "--lane", "former").wants(exitOK, "cus_8").stdout; strings.Contains(out, "cus_9") || strings.Contains(out, "cus_7") {
 		t.Errorf("got %s", out)

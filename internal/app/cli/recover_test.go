@@ -17,7 +17,7 @@ func TestRecoverByEvidence(t *testing.T) {
 	counted := b.uncertain("cus_1", "3", true)
 	lost := b.uncertain("cus_2", "4", false)
 	either, or := b.uncertain("cus_3", "1", true), b.uncertain("cus_3", "1", false)
-	b.run("recover").wants(exitOK, " counted ", "not counted", "unclear", "Would recover 2 items", "can't resolve 2 items", "the difference needs this item's 3")
+	b.run("recover").wants(exitOK, " counted ", "not counted", "unclear", "Would recover 2 items", "what became of 2 items", "must include this item's 3")
 	b.state(counted, machine.Uncertain)
 	one := b.token("recover", fmt.Sprint(lost))
 	b.run("recover", "--yes").wants(exitUsage, "--token")
@@ -48,7 +48,7 @@ func TestRecoverInBulk(t *testing.T) {
 		gone = append(gone, b.uncertain("cus_gone", "3", false))
 		mixed = append(mixed, b.uncertain("cus_mixed", fmt.Sprint(1+i), i == 2))
 	}
-	b.run("recover", "--exporter", "stripe").wants(exitOK, "Would recover 30 items: 15 accepted, 15 sent again, 0 rejected", "can't resolve 15 items", "and 25 more")
+	b.run("recover", "--exporter", "stripe").wants(exitOK, "Would recover 30 items: 15 accepted, 15 sent again, 0 rejected", "what became of 15 items", "and 25 more")
 	b.run("recover", "--exporter", "stripe", "--max-requests", "1").wants(exitOK, "Would recover 15 items", "Skipped 2 requests to Stripe")
 	token := b.token("recover", "--exporter", "stripe")
 	by := machine.Operator{Actor: "bob", Reason: "found it"}
@@ -62,7 +62,7 @@ func TestRecoverInBulk(t *testing.T) {
 	if err := b.store.Recover(t.Context(), ref(gone[0]), machine.RecoverReject, by); err != nil {
 		t.Fatal(err)
 	}
-	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFindings, "29 items moved", "changed since the preview: 1 item")
+	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFindings, "29 items moved", "Left unchanged: 1 item")
 	b.run("recover", "--yes", "--token", token, "--reason", "restored").wants(exitFindings, "nothing was done now", "29 items moved")
 	for i := range there {
 		b.state(there[i], machine.Accepted)
@@ -80,7 +80,7 @@ func TestRecoverLeavesMixedHours(t *testing.T) {
 	t.Parallel()
 	b := newBilling(t, sandbox.Config{})
 	one, other := b.uncertain("cus_1", "3", true), b.uncertain("cus_1", "4", false)
-	b.run("recover").wants(exitOK, "of which it has some", "can't resolve 2 items")
+	b.run("recover").wants(exitOK, "only some of 2 uncertain items", "what became of 2 items")
 	b.state(one, machine.Uncertain)
 	b.state(other, machine.Uncertain)
 }
@@ -96,5 +96,5 @@ func TestRecoverSaysUntilWhen(t *testing.T) {
 	b.hour = b.hour.Add(-5 * time.Hour)
 	b.env = append(b.env, "WEIR_RECONCILE_GRACE=1h")
 	b.uncertain("cus_2", "3", true)
-	b.run("recover", "2").wants(exitOK, "finished just now: ask again after 20")
+	b.run("recover", "2").wants(exitOK, "finished just now: compare again after 20")
 }

@@ -122,7 +122,7 @@ func TestRefundOfAFinalInvoiceIsCreditedOnTheNext(t *testing.T) {
 		must(d.db.Pool().QueryRow(d.t.Context(), `SELECT invoice FROM weir.invoice_lines WHERE result ->> 'invoiced' = '950'`).Scan(&invoice))
 
 		d.as("reader").run("explain", "req-1").wants(exitOK, "is on invoice "+invoice)
-		d.run(refundOf("req-1", "--set", "usage.meters.tokens.carry_forward=false")...).wants(exitOK, "waits for your choice")
+		d.run(refundOf("req-1", "--set", "usage.meters.tokens.carry_forward=false")...).wants(exitOK, "The refund waits", "carry_forward")
 		d.as("operator").yes(refundOf("req-1")...).
 			wants(exitOK, "Invoice "+invoice+" doesn't change", "credit the 250 tokens on the next invoice of cus_a", "is recorded")
 		d.work()
@@ -150,7 +150,7 @@ func TestRefundForACustomerWhoHasLeftIsPaidBack(t *testing.T) {
 	d.sendEarly()
 	d.ask(20*time.Hour, http.MethodDelete, "/v1/subscriptions/"+sub.ID+"?invoice_now=true", "")
 	d.compareNow()
-	d.yes(refundOf("req-1")...).wants(exitOK, "you pay the 250 tokens back in Stripe")
+	d.yes(refundOf("req-1")...).wants(exitOK, "pay the 250 tokens back in Stripe")
 	d.work()
 	d.compareNow()
 	d.run("invoices", "late").wants(exitFindings, "cus_c", "250")
@@ -172,7 +172,7 @@ func TestRefundOfALateEventCancelsIt(t *testing.T) {
 		d.yes(refundOf("req-2")...).wants(exitOK, "The refund cancels the event")
 		d.work()
 		d.compareNow()
-		d.run("invoices", "late").wants(exitOK, "No difference")
+		d.run("invoices", "late").wants(exitOK, "None of the invoice lines")
 		if got := d.invoicedInAll()["cus_a"]; got != 700 {
 			d.t.Errorf("want 700 tokens on the invoices, got %d", got)
 		}
@@ -215,7 +215,7 @@ func TestOnlyBilledEventsOfSumsAndCountsAreRefunded(t *testing.T) {
 		  FROM (VALUES ('counted', 'requests'), ('held', 'tokens'), ('named', 'tokens'), ('cancelled', 'tokens')) v (id, meter)`)
 	c.run(refundOf("named")...).wants(exitFailed, "still to be sent", "weir abandon")
 	c.run("run", "--once")
-	c.run("explain", "tokens").wants(exitOK, "waits for a person")
+	c.run("explain", "tokens").wants(exitOK, "waits for a fix or a decision")
 	c.yes("usage", "write-off", "--meter", "tokens", "--reason", "a test").wants(exitOK)
 	for id, why := range map[string]string{
 		"seats": "the highest value", "users": "different keys", "level": "the latest value", "disk": "for as long as it holds",

@@ -73,7 +73,7 @@ func TestRefundWarningEndsOnceTheUsageIsBack(t *testing.T) {
 	t.Parallel()
 	m := loseUsage(t)
 	m.bills(30)
-	m.run("status").wants(exitOK, "usage was probably lost", "Don't enter this amount")
+	m.run("status").wants(exitOK, "usage was probably lost", "Don't simply record the amount")
 	neverSays(t, m.run("status", "--json"), `"amount": "50"`)
 
 	happens(t, m.db, m.hour, "tokens", "20")

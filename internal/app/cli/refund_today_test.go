@@ -24,7 +24,7 @@ func TestGuideRefundsToday(t *testing.T) {
 
 	steps := pastable(blocks(t, repository+everydayPage, "## Refund today")[0].text)
 	compare, writeOff := strings.Fields(steps[0])[1:], strings.Fields(steps[1])[1:]
-	const cause = " -30000 accepted after the invoice was fixed"
+	const cause = " -30000 accepted after the invoice was closed"
 	d.run(compare...).wants(exitFindings, "30000 too much", cause)
 	d.run("invoices", "late").wants(exitFindings, "30000 billed too much;"+cause).omits("+30000")
 	at := d.zero.Add(time.Hour).UTC().Format(time.RFC3339)
@@ -32,7 +32,7 @@ func TestGuideRefundsToday(t *testing.T) {
 		omits("+30,000", "Late correction")
 
 	d.yes(append(writeOff, "--reason", "a refund")...).wants(exitOK, "-30000", "written off")
-	d.run(writeOff...).wants(exitFailed, "no unsettled line")
+	d.run(writeOff...).wants(exitFailed, "no invoice line with an unsettled difference")
 	d.configure("usage: {meters: {tokens: {carry_forward: true}}}")
 	d.compareNow()
 	d.has("0", `SELECT count(*)::text FROM weir.outbox WHERE subject_kind = 'carry'`)

@@ -84,7 +84,7 @@ func TestMetersOfARenamedLaneKeepTheOldOne(t *testing.T) {
 		r.keepsItsMeters("Keep a lane named stripe", `"lane: stripe"`)
 	}
 	r.deployBoth(named("billing").usage)
-	r.keepsItsMeters("has the same account", `"lane: stripe"`)
+	r.keepsItsMeters("sends to the same account", `"lane: stripe"`)
 
 	r.deploy(named("stripe"))
 	r.work()
@@ -115,7 +115,7 @@ func TestRenamedLaneOfOutboxRowsNeedsTheOldOne(t *testing.T) {
 	enqueue("billing")
 	for range 2 {
 		r.run("run", "--once").wants(exitOK)
-		r.run("doctor", "--offline").wants(exitFindings, "Name the lane stripe again", "keep both")
+		r.run("doctor", "--offline").wants(exitFindings, "name back to stripe", "keep both")
 	}
 	r.has("accepted", `SELECT state::text FROM weir.deliveries WHERE exporter = 'billing'`)
 
@@ -273,7 +273,7 @@ func TestSecondPeakOnAnEvent(t *testing.T) {
 		r.work()
 		r.deploy(both)
 		r.seats(2*time.Hour, "guests", 9)
-		r.keepsItsMeters("usage.meters.guests is new", "remove seats")
+		r.keepsItsMeters("usage.meters.guests is new", "new name for seats, remove")
 		r.deploy(oneLane{"stripe", ownKey, "meters: {guests: {aggregate: max, repeat: false, event: seats}}"})
 		r.work()
 		r.invoiced("c[{9}]")

@@ -90,7 +90,7 @@ func TestDroppedCreditIsRepaired(t *testing.T) {
 		b.dropping(func() { b.use(1, -3, "cus_1/a") })
 	})
 	b.compareTwice().wants(exitFindings, "has 3 more", "--missing")
-	b.person().run("reconcile", "--missing", "1").wants(exitFailed, "name items that make exactly that")
+	b.person().run("reconcile", "--missing", "1").wants(exitFailed, "add up to exactly that")
 	b.person().yes("reconcile", "--missing", "2", "--reason", "dropped").wants(exitOK)
 	token := tokenIn(b.run("replace", "2").wants(exitOK).stdout)
 	b.run("replace", "--yes", "--token", token, "--reason", "dropped").wants(exitOK)
@@ -124,7 +124,7 @@ INSERT INTO weir.usage (tenant_key, meter, value, at, dimensions) VALUES ('cus_1
 	b.bills("cus_1:70")
 
 	b.run("status").wants(exitOK, "weir recover ID --as accepted")
-	b.run("show", "2").wants(exitOK, "a part of it", "--as accepted")
+	b.run("show", "2").wants(exitOK, "some of this item", "--as accepted")
 	token := tokenIn(b.person().run("recover", "2", "--as", "accepted").stdout)
 	b.person().run("recover", "--yes", "--token", token, "--reason", "sent before the restore").wants(exitOK)
 	b.compareTwice()

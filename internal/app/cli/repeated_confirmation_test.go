@@ -8,7 +8,7 @@ func TestRepeatedConfirmationChangesNothing(t *testing.T) {
 	const entry = `{table: public.events, order_by: id, after_move: delete, items: {events: {tenant_key: tenant}}}`
 	c, db, _ := withTables(t, table, nullLanes+"subscriptions: {theirs: "+entry+"}\n")
 	db.Exec(t, `INSERT INTO events (tenant, payload) VALUES ('acme', '{"buyer": {"tags": ["vip"]}, "amount": 12.50}')`)
-	confirmMigration(c, "its destination counts it as two")
+	confirmMigration(c, "its destination counts it twice")
 
 	var preview struct{ Token string }
 	c.run("pause", "events", "--json").wants(exitOK).json(&preview)

@@ -20,7 +20,7 @@ func TestReplayTakesOnlyLanesThatAreKnownToBeHarmless(t *testing.T) {
 		"calls":  "remove: accepted, keep: 36d",
 	})
 	c.run("replay", "--since", "1h").
-		wants(exitOK, "Would replay 1 item", "And in lane events?", "Its receiver counts 1 message again", "calls, tokens", "--lane")
+		wants(exitOK, "Would replay 1 item", "And in lane events?", "gets 1 message again", "calls, tokens", "--lane")
 	c.run("replay", "--lane", "tokens", "--lane", "events").
 		wants(exitOK, "Would replay 2 items", "And in lane events?", "And in lane tokens?")
 
@@ -46,7 +46,7 @@ func TestReplayFindsUsageInEnvelopes(t *testing.T) {
 	}
 	c.run("run", "--once").wants(exitOK)
 	for id := 2; id <= 6; id++ {
-		c.run("replay", fmt.Sprint(id)).wants(exitFindings, "it is usage", "Nothing to do")
+		c.run("replay", fmt.Sprint(id)).wants(exitFindings, "it is usage", "are left out")
 	}
 	c.run("replay", "7").wants(exitOK, "Would replay 1 item")
 }
@@ -159,7 +159,7 @@ func TestReplayWithoutAnOrderAddsNothing(t *testing.T) {
 	t.Parallel()
 	s := newOrderShop(t, machine.BestEffort)
 	s.deliver("a/v1", "a/v2")
-	s.run("replay", "1").wants(exitOK, "would go back to older data")
+	s.run("replay", "1").wants(exitOK, "end up with older data")
 	s.confirm("lost", "replay", "1").wants(exitOK)
 	finds(t, s.db, `SELECT count(*)::text FROM weir.outbox`, "3")
 }

@@ -189,10 +189,10 @@ func TestRejectedUsageThatIsWrittenOffIsDecided(t *testing.T) {
 	early := b.token("replace", id)
 	b.yes("invoices", "write-off", "--billed-by-hand", "--reason", "by hand").wants(exitOK, "This usage is written off")
 
-	b.run("replace", "--yes", "--token", early, "--reason", "fixed", "--may-bill-twice").wants(exitUsage, "a period has closed for its usage, so nothing was done")
-	b.run("replace", id, "--may-bill-twice").wants(exitFindings, "it is settled", "Nothing to do")
-	b.run("replace", id, "--payload", `{"value": 5}`).wants(exitFindings, "it is settled")
-	b.run("doctor", "--offline").wants(exitOK, "Its usage is written off")
+	b.run("replace", "--yes", "--token", early, "--reason", "fixed", "--may-bill-twice").wants(exitUsage, "for the usage has closed", "nothing was done")
+	b.run("replace", id, "--may-bill-twice").wants(exitFindings, "was written off", "are left out")
+	b.run("replace", id, "--payload", `{"value": 5}`).wants(exitFindings, "was written off")
+	b.run("doctor", "--offline").wants(exitOK, "has written this usage off")
 }
 
 // The rejected item has 1,734 tokens of cus_1, or 1. Rows are given by their tenant, customer, kind, subject_ref,

@@ -23,11 +23,11 @@ lanes: {stripe: {type: "null"}, events: {type: "null", keep: 7d}}`)
 			}
 		}
 	}
-	finding("keep: removes nothing", "never levels off", "its keep to a time such as")
+	finding("keep: removes nothing", "never levels off", "lanes.events.keep to a time")
 	edit("keep: 7d", "remove: accepted, keep: 7d")
 	finding("forget_identities to true")
 	edit("keep: 7d", "keep: 10m")
-	finding("after 10m0s\n")
+	finding("after 10m\n")
 
 	c.run("run", "--once").wants(exitOK)
 	db.Exec(t, `SET LOCAL session_replication_role = replica;

@@ -85,6 +85,6 @@ func TestUnsafeRetentionIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, "WEIR_DATABASE_URL=postgres://u@h/d", "WEIR_STRIPE_KEY=sk_test_weir")
 	c.run("config", "check", "--set", "lanes.stripe.keep=36d").wants(exitOK)
-	c.run("config", "check", "--set", "lanes.stripe.keep=35d").wants(exitUsage, "waits for a person")
+	c.run("config", "check", "--set", "lanes.stripe.keep=35d").wants(exitUsage, "is held until you decide")
 	c.run("config", "check", "--set", "lanes.stripe.remove=accepted", "--set", "reconcile.enabled=true").wants(exitUsage, "use confirmed")
 }

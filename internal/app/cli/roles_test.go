@@ -126,8 +126,8 @@ func TestRoles(t *testing.T) {
 	operator.yes("reconcile", "--customer", "cus_6", "--acknowledge", "--reason", "an importer").wants(exitOK)
 	operator.yes("reconcile", "--undo", "1", "--reason", "it wasn't").wants(exitOK)
 	operator.run("usage", "mode", "live").wants(exitOK)
-	operator.run("usage", "end-levels", "m").wants(exitFailed, "no levels of m are held")
-	operator.run("usage", "write-off", "--tenant", "t").wants(exitFailed, "no held usage fits")
+	operator.run("usage", "end-levels", "m").wants(exitFailed, "meter m has no levels")
+	operator.run("usage", "write-off", "--tenant", "t").wants(exitFailed, "no held usage matches")
 	operator.run("usage", "correct", "--tenant", "t", "--meter", "m", "--at", "2026-03-01T00:00:00Z", "--to", "1").wants(exitFailed, "no window has a higher maximum")
 	var here struct{ History string }
 	operator.run("adopt", "--json").json(&here)
