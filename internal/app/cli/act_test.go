@@ -57,7 +57,7 @@ func TestRecover(t *testing.T) {
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET first_attempt_at = first_attempt_at - interval '30 hours' WHERE id = $1`, old)
 	db.Exec(t, `ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
-	c.run("recover", arg(old), "--as", "pending").wants(exitOK, "CAUTION", "bills it twice")
+	c.run("recover", arg(old), "--as", "pending").wants(exitOK, "CAUTION", "the item is billed twice")
 	c.run("recover", arg(old), "--as", "accepted").wants(exitOK, "Would recover")
 }
 
@@ -182,7 +182,7 @@ func TestPreviewIsFenced(t *testing.T) {
 	db.Exec(t, `ALTER TABLE weir.outbox ENABLE TRIGGER USER`)
 	c.run("abandon", "--yes", "--token", token, "--reason", "why").wants(exitFailed, "run the preview again")
 	c.run("requeue", "--yes", "--token", token, "--reason", "why", "--tenant", "t1").wants(exitUsage, "remove the ids and filters")
-	c.run("requeue", "--yes", "--token", token, "--reason", "why").wants(exitFindings, "1 item moved", "changed since the preview: 2 items")
+	c.run("requeue", "--yes", "--token", token, "--reason", "why").wants(exitFindings, "1 item moved", "Left unchanged: 2 items")
 	for id, want := range map[int64]machine.State{moved: machine.Quarantined, same: machine.Pending, other: machine.Quarantined, late: machine.Quarantined} {
 		if got := stateOf(t, db, id); got != want {
 			t.Errorf("item %d is %s, want %s", id, got, want)
@@ -204,7 +204,7 @@ func TestHold(t *testing.T) {
 		}
 	}
 	c.run("show", arg(pending)).wants(exitOK, "held: disputed", "weir release 1")
-	c.run("release", arg(broken)).wants(exitFindings, "weir hold didn't quarantine it")
+	c.run("release", arg(broken)).wants(exitFindings, "isn't on hold")
 	c.confirm("agreed", "release").wants(exitOK, "1 item moved")
 	if got := stateOf(t, db, pending); got != machine.Pending {
 		t.Errorf("got %s, want pending", got)

@@ -31,7 +31,7 @@ func (d *invoicedDay) holdOverRenewal(record func(*invoicedDay, time.Duration, s
 }
 
 func (d *invoicedDay) sayBothAreMeant() {
-	answer := advised(d.need("payers.two_subscriptions", "30,000 of tokens waits"), "`weir (usage settle .*?)`")
+	answer := advised(d.need("payers.two_subscriptions", "30,000 of tokens is held back"), "`weir (usage settle .*?)`")
 	d.yes(append(strings.Fields(answer), "--reason", "an add-on")...).wants(exitOK, "dismissed")
 }
 
@@ -168,13 +168,13 @@ func TestOnlyASubscriptionThatCollectsHoldsUsage(t *testing.T) {
 	}
 	d.work()
 	d.has("cus_free 730, cus_unpaid 730, cus_voided 730", sentSQL)
-	d.need("payers.two_subscriptions", "cus_overdue", "cancel the one that is unpaid, "+old["overdue"].ID)
+	d.need("payers.two_subscriptions", "cus_overdue", "cancel the subscription that is unpaid, "+old["overdue"].ID)
 
 	d.ask(time.Since(d.zero)-time.Minute, http.MethodDelete, "/v1/subscriptions/"+old["overdue"].ID, "")
 	d.release()
 	d.asksNothing()
 	d.has("cus_free 730, cus_overdue 730, cus_unpaid 730, cus_voided 730", sentSQL)
-	d.run("doctor").wants(exitOK, "cancel the unpaid one, "+old["unpaid"].ID, "that is ending, "+old["ending"].ID)
+	d.run("doctor").wants(exitOK, "cancel the unpaid subscription, "+old["unpaid"].ID, old["ending"].ID+", is about to end")
 }
 
 // The customer has left, so no line can take the 700 of its last evening. They are well within write_off_up_to.

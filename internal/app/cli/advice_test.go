@@ -39,7 +39,7 @@ var advices = []advice{
 	{"an expired password for the log", `ALTER ROLE weir_stream VALID UNTIL '2020-01-01'`, "replication", "user and password in database.replication_url", `ALTER ROLE weir_stream VALID UNTIL 'infinity'`},
 	{"a role that may not log in", `ALTER ROLE weir_relay NOLOGIN`, "database", "database.url", `ALTER ROLE weir_relay LOGIN`},
 	{"a role for the log that may not log in", `ALTER ROLE weir_stream NOLOGIN`, "replication", "database.replication_url", `ALTER ROLE weir_stream LOGIN`},
-	{"a database that takes nobody", `ALTER DATABASE app ALLOW_CONNECTIONS false`, "database", "from another database", `ALTER DATABASE app ALLOW_CONNECTIONS true`},
+	{"a database that takes nobody", `ALTER DATABASE app ALLOW_CONNECTIONS false`, "database", "Connect to another database", `ALTER DATABASE app ALLOW_CONNECTIONS true`},
 	{"a database that others may not enter", `GRANT CONNECT ON DATABASE app TO weir_stream; REVOKE CONNECT ON DATABASE app FROM PUBLIC`, "database", "GRANT", `GRANT CONNECT ON DATABASE app TO weir_relay`},
 	{"a role for the log without REPLICATION", `ALTER ROLE weir_stream NOREPLICATION`, "replication", "REPLICATION", `ALTER ROLE weir_stream REPLICATION`},
 	{"a schema that was renamed", `ALTER SCHEMA weir RENAME TO weir_old`, "schema", "", `ALTER SCHEMA weir_old RENAME TO weir`},
@@ -214,12 +214,12 @@ func TestAdviceBehindAPooler(t *testing.T) {
 	busy := connect(u.String())
 	e.exec(t, busy, `BEGIN`)
 	expect(t, diagnose(e.cli, exitFindings, "--offline"), "database", doctor.Fail, "")
-	e.run("doctor", "--offline").wants(exitFindings, "a pooler that is paused or has no server connection left")
+	e.run("doctor", "--offline").wants(exitFindings, "pooler", "paused or have no server connection left")
 	e.exec(t, busy, `ROLLBACK`)
 	u.User, u.Path = url.UserPassword("boss", "secret"), "/pgbouncer"
 	console := connect(u.String())
 	e.exec(t, console, `PAUSE`)
-	e.run("doctor", "--offline").wants(exitFindings, "a pooler that is paused or has no server connection left")
-	e.run("status").wants(exitFailed, "a pooler that is paused")
+	e.run("doctor", "--offline").wants(exitFindings, "pooler", "paused or have no server connection left")
+	e.run("status").wants(exitFailed, "pooler", "may be paused")
 	e.exec(t, console, `RESUME`)
 }

@@ -95,7 +95,7 @@ func TestLiveDatabasesAreNoTestDatabases(t *testing.T) {
 	c.run("run", "--once", "--flush").wants(exitOK, "accepted=1")
 	c.run("test", "reset").wants(exitFailed, "lane l has sent usage")
 	configure(t, c, "lanes: {m: {type: metronome, metronome: {mode: live, url: 'https://127.0.0.1:1'}}}\n")
-	c.run("test", "reset").wants(exitFailed, "lane m is live")
+	c.run("test", "reset").wants(exitFailed, "lane m is in live mode")
 	db.Exec(t, `SELECT 1 / count(*) FROM weir.usage`)
 }
 

@@ -24,7 +24,7 @@ func TestAuditReachesEveryOutput(t *testing.T) {
 	s.exports(`weir_incomplete_items{missing="delivery"} 1`, `weir_incomplete_items{missing="intent"} 1`)
 	for _, command := range [][]string{{"status"}, {"top"}, {"doctor", "--offline"}} {
 		got := s.run(command...).stdout
-		if !strings.Contains(got, "1 row of the outbox has no state") || !strings.Contains(got, "1 delivery row has lost its item") {
+		if !strings.Contains(got, "1 row of the outbox has no delivery state") || !strings.Contains(got, "1 item was deleted from the outbox") {
 			t.Errorf("weir %s lacks a finding:\n%s", command[0], got)
 		}
 	}

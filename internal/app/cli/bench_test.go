@@ -151,7 +151,7 @@ func TestBenchNeedsAStream(t *testing.T) {
 	server := pgtest.Cluster(t, postgres.Options{Settings: map[string]string{
 		"track_commit_timestamp": "on", "max_replication_slots": "0",
 	}})
-	c.run("bench", "soak", "--duration", "1s", "--database-url", server.URL("postgres")).wants(exitFailed, "can't stream from this server")
+	c.run("bench", "soak", "--duration", "1s", "--database-url", server.URL("postgres")).wants(exitFailed, "can't read this server's WAL")
 }
 
 // labBench runs the developers' benchmarks.

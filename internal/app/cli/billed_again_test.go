@@ -64,7 +64,7 @@ func TestReinstallWithSinceBillsOnlyTheGap(t *testing.T) {
 	s.run("migrate", "up").wants(exitOK)
 	s.db.Exec(t, `INSERT INTO calls (tokens) VALUES (7)`)
 	s.run("run", "--once", "--flush")
-	s.run("status").wants(exitOK, "a `since` covers usage that was reported before")
+	s.run("status").wants(exitOK, "`since` may cover usage")
 	s.env = append(s.env, "WEIR_RECONCILE_GRACE=1ms") // stands for the quarter of an hour that recover waits
 	s.confirm("the first installation has sent it", "recover", "--lane", "stripe", "--error", "already_counted").wants(exitOK)
 	s.has("0", `SELECT count(*)::text FROM weir.deliveries WHERE state NOT IN ('accepted', 'confirmed')`)

@@ -40,7 +40,7 @@ func TestDatabaseKnowsThatALaneBills(t *testing.T) {
 	configure(t, c, "lanes: {tokens: {type: webhook, webhook: {url: 'http://127.0.0.1:1', networks: [127.0.0.0/8]}}}")
 	c.run("replay", "--lane", "tokens").wants(exitUsage, "lane tokens carries usage")
 	c.run("replay", "--since", "1h").wants(exitUsage, "would bill twice")
-	c.run("replay", "1").wants(exitFindings, "would bill twice", "Nothing to do")
+	c.run("replay", "1").wants(exitFindings, "would bill twice", "all of these items are left out")
 	c.run("pause", "tokens").wants(exitOK, "The lane carries usage")
 	if shown := c.run("show", "1").wants(exitOK).stdout; strings.Contains(shown, "weir replay") {
 		t.Errorf("weir show offers a replay:\n%s", shown)

@@ -44,7 +44,7 @@ func TestJobThatCatchesUpIsBilledInFull(t *testing.T) {
 				record(s, day, time.Now().AddDate(0, 0, -day).Add(-time.Hour))
 			}
 			if s.stdin != "" {
-				s.run("enqueue").wants(exitOK, "17 enqueued", "won't take the timestamp of 6 items")
+				s.run("enqueue").wants(exitOK, "17 enqueued", "won't accept 6 items", "timestamp")
 			}
 			pgtest.Eventually(t, 3*time.Minute, func() bool {
 				s.run("run", "--once", "--flush")

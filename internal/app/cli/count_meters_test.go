@@ -168,7 +168,7 @@ func TestAdviceForRawUsageOnAMeterThatCounts(t *testing.T) {
 			d := withCountingMeter(newInvoicedDay(t, sandbox.Readings{}), billingMode)
 			d.configure("usage: {" + readmeMeters + "}")
 			d.useTokens(time.Hour, "c", 6000)
-			d.run("run", "--once").wants(exitOK, "need sum", "use a meter with the formula sum")
+			d.run("run", "--once").wants(exitOK, "needs the formula sum", "use a meter with the formula sum")
 
 			_, price := d.newMeter(3*time.Hour, d.meter, "sum")
 			d.ask(3*time.Hour, http.MethodPost, "/v1/subscriptions/"+d.subscription.ID,

@@ -39,7 +39,7 @@ func TestUsageDatedAheadIsRequeued(t *testing.T) {
 	when := ahead.Format(time.RFC3339)
 	quarantineForTime(t, db, ahead)
 	neverSays(t, c.run("queue").wants(exitOK, requeue, when), "outside of weir")
-	neverSays(t, c.run("show", "1").wants(exitOK, "weir requeue 1", "from "+when), "outside of weir")
+	neverSays(t, c.run("show", "1").wants(exitOK, "weir requeue 1", "wait until "+when), "outside of weir")
 	c.run("requeue", "1").wants(exitOK, "would be quarantined again")
 
 	quarantineForTime(t, db, time.Now().Add(-time.Hour))
@@ -64,7 +64,7 @@ func TestUsageThatRelaysCarryIsNotEnqueuedAgain(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	quarantineForTime(t, db, time.Now().Add(-40*24*time.Hour))
-	c.run("queue").wants(exitOK, "Abandon it first", "carry_forward")
+	c.run("queue").wants(exitOK, "First run weir abandon", "carry_forward")
 
 	by := machine.Operator{Actor: "weir", Reason: "it is too old to send, and is settled with its billing period"}
 	if err := machine.NewStore(db.Pool(), machine.DefaultPolicy()).Abandon(t.Context(), 1, machine.Quarantined, by); err != nil {

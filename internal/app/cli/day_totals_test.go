@@ -39,7 +39,7 @@ func TestDayTotalOfAFirstDay(t *testing.T) {
 			file, refused := filepath.Join(t.TempDir(), "day.csv"), filepath.Join(t.TempDir(), "refused.ndjson")
 			const lines = "tenant_key,meter,value,at\ncus_old,tokens,50,%[1]sT%[2]s\ncus_c,tokens,1000,%[1]sT%[2]s\n"
 			must(os.WriteFile(file, fmt.Appendf(nil, lines, day, clock), 0o600))
-			r.run("usage", "import", file, "--errors", refused).wants(exitFindings, "subscribed within that day, at "+day+"T12:00:00Z")
+			r.run("usage", "import", file, "--errors", refused).wants(exitFindings, "during that day, at "+day+"T12:00:00Z")
 			r.run("usage", "import", file, "--whole-days", "--dry-run").wants(exitOK)
 			r.work()
 			r.has("50", sentTotalSQL)
@@ -75,7 +75,7 @@ func TestRestatedTotalOfAFirstDay(t *testing.T) {
 	r.run("usage", "import", export("cus_c,tokens,100,DAYT00:00:00Z\n")).wants(exitOK)
 	r.work()
 
-	r.run("usage", "import", "--restate", export("cus_c,tokens,1000,DAYT00:00:00Z\n")).wants(exitFindings, "subscribed within that day")
+	r.run("usage", "import", "--restate", export("cus_c,tokens,1000,DAYT00:00:00Z\n")).wants(exitFindings, "during that day, at "+day+"T12:00:00Z")
 	r.run("usage", "import", "--restate", export("cus_c,tokens,700,DAYT00:00:00Z\ncus_c,tokens,300,DAYT12:00:00Z\n")).wants(exitOK)
 	r.work()
 	r.sandbox.Advance(8 * 24 * time.Hour)
@@ -104,7 +104,7 @@ func TestDayTotalOfAHandover(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "day.csv")
 			const lines = "tenant_key,meter,value,at\nt,tokens,50,%[3]sT%[2]s\nt,tokens,9100,%[1]sT%[2]s\nfixed,tokens,7,%[1]sT%[2]s\n"
 			must(os.WriteFile(file, fmt.Appendf(nil, lines, day, clock, before), 0o600))
-			r.run("usage", "import", file).wants(exitFindings, "changed or subscribed within that day, at "+day+"T12:00:00Z")
+			r.run("usage", "import", file).wants(exitFindings, "changed during that day, at "+day+"T12:00:00Z")
 			r.work()
 			r.has("57", sentTotalSQL)
 
@@ -113,7 +113,7 @@ func TestDayTotalOfAHandover(t *testing.T) {
 			must(os.WriteFile(parts, fmt.Appendf(nil, split, day, "00:00:00Z"), 0o600))
 			r.run("usage", "import", parts).wants(exitOK)
 			r.work()
-			r.run("usage", "import", file).wants(exitFindings, "changed or subscribed")
+			r.run("usage", "import", file).wants(exitFindings, "changed during that day")
 			r.work()
 			r.sandbox.Advance(6 * 24 * time.Hour)
 			r.invoiced("old[{9050}] new[{107}]")

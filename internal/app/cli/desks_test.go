@@ -87,7 +87,7 @@ func settlesInTheQueue(t *testing.T, chromium *browser.Browser, width int64) {
 	p.Wait("<b>new", "1,250", "1 changed row", "cus_1")
 	fits("queue")
 
-	settle("after the invoice was fixed", "Carry forward", "cus_1")
+	settle("after the invoice was closed", "Carry forward", "cus_1")
 	p.Fill("The customer of <b>new", "cus_new")
 	settle("1,250", "Set customer", "cus_new")
 	settle("1 copied row", "Dismiss", "known")

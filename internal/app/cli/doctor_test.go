@@ -122,7 +122,7 @@ func TestDoctorFindsDatabaseTrouble(t *testing.T) {
 		}
 		other.Path = "/postgres"
 		c.env = append(c.env, "WEIR_DATABASE_REPLICATION_URL="+other.String())
-		expect(t, diagnose(c, exitFindings, "--offline"), "replication", doctor.Fail, "database.replication_url to postgres")
+		expect(t, diagnose(c, exitFindings, "--offline"), "replication", doctor.Fail, "database.replication_url leads to postgres")
 	})
 }
 
@@ -145,7 +145,7 @@ func TestDoctorProbesTheRole(t *testing.T) {
 	u.User = url.UserPassword(role, "secret")
 	c.env = override(c.env, way(t, u.String()))
 	relay := &cli{t: t, env: append([]string{"WEIR_STRIPE_KEY=sk_test_weir", "WEIR_HTTP_LISTEN=off"}, c.env...)}
-	relay.run("run").wants(exitFailed, "permission denied for schema weir", "weir doctor says which")
+	relay.run("run").wants(exitFailed, "permission denied for schema weir", "weir doctor lists as missing")
 	found := diagnose(c, exitFindings, "--offline")
 	expect(t, found, "privileges", doctor.Fail, "may not use the schema")
 	expect(t, found, "replication", doctor.Fail, "can't connect for replication")
@@ -214,5 +214,5 @@ func TestDoctorComparesStripesClock(t *testing.T) {
 	configure(t, c, "usage: {meters: {m: {}}}")
 	c.run("doctor").wants(exitOK)
 	configure(t, c, "usage: {meters: {m: {aggregate: max, repeat: false}}}")
-	c.run("doctor").wants(exitFindings, "max and unique may be billed twice")
+	c.run("doctor").wants(exitFindings, "max and unique meters may be billed twice")
 }

@@ -96,7 +96,7 @@ func TestDoctorAsksWhoseKeyItIs(t *testing.T) {
 
 	for _, who := range []volume{v, operator} {
 		expect(t, diagnose(with(who, "sk_live_rotated"), exitOK), "lane stripe", doctor.OK, "accepts the key")
-		expect(t, diagnose(with(who, "sk_live_stranger"), exitFindings), "lane stripe", doctor.Fail, "here it is acct_other")
+		expect(t, diagnose(with(who, "sk_live_stranger"), exitFindings), "lane stripe", doctor.Fail, "is configured with acct_other")
 	}
 	with(v, "sk_live_rotated").run("adopt", "--lane", "stripe").wants(exitOK, "nothing to adopt")
 

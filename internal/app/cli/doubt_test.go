@@ -133,11 +133,11 @@ reconcile: {enabled: false, grace: 1ms, interval: 100ms, requests_per_hour: 1000
 	if !slices.ContainsFunc(examined, fails) { // each failing problem has an alert
 		t.Errorf("only a person can resolve the item of lane other, so that must fail: %+v", examined)
 	}
-	c.run("status").wants(exitOK, named, "items may have been sent that this database doesn't know")
-	c.run("usage", "audit").wants(exitOK, "IN DOUBT after a failover: 1 accepted item")
+	c.run("status").wants(exitOK, named, "may have sent items of which this database has no record")
+	c.run("usage", "audit").wants(exitOK, "may have ignored 1 accepted item", "weir list --in-doubt")
 	c.run("list", "--in-doubt", "--lane", "other", "--json").wants(exitOK, `"value":"120"`)
 	c.run("recover", "1", "--as", "confirmed").wants(exitFindings, "isn't in doubt")
-	c.run("recover", "--as", "confirmed").wants(exitOK, "Metronome's sums may have it")
+	c.run("recover", "--as", "confirmed").wants(exitOK, "Metronome's sums may show", "weir reconcile")
 	preview := c.run("recover", "--as", "confirmed", "--lane", "other").wants(exitOK, "Would confirm 1 item")
 	c.run("recover", "--yes", "--token", tokenIn(preview.stdout), "--reason", "corrected to 120").wants(exitOK, "1 item moved")
 	if r := c.run("doctor", "--offline"); strings.Contains(r.stdout, named) {
@@ -176,8 +176,8 @@ func TestMetronomeKeepsOtherContent(t *testing.T) {
 	m.reaches(m.db, "a accepted, b accepted, c accepted", "reconcile", "--apply")
 	m.sandbox.Refuse(0, metronome.Search)
 	m.reaches(m.db, "a accepted, b accepted, c confirmed", "reconcile", "--apply")
-	m.run("reconcile").wants(exitFindings, "with model=small", "keeps 70 for acme on b at "+earlier.Format(time.RFC3339))
-	m.run("show", "1").wants(exitOK, "from before a failover")
+	m.run("reconcile").wants(exitFindings, "with model=small", " 70 for acme on b at "+earlier.Format(time.RFC3339))
+	m.run("show", "1").wants(exitOK, "with other content before a failover")
 }
 
 // 80 was sent, its rows are lost, and the hour has 30 now. weir takes back 50, and says so.

@@ -60,8 +60,8 @@ func TestFinalInvoiceEndsThePeriod(t *testing.T) {
 			s.cancel(longAgo, sub)
 			s.enqueueFor(recently+2*time.Minute, "tokens", "9", "meter_unknown")
 			s.run("invoices")
-			s.run("explain", "cus_c").wants(exitOK, "The period ended early, at").omits("so far")
-			s.run("requeue", "2").wants(exitOK, "Unknown: the period of cus_c ended early").omits("invoice closes")
+			s.run("explain", "cus_c").wants(exitOK, "ended early, at").omits("so far")
+			s.run("requeue", "2").wants(exitOK, "Unknown: the billing period of cus_c ended early").omits("invoice closes")
 		})
 	}
 }
@@ -97,7 +97,7 @@ func TestOnlyACarryThatWorksIsOffered(t *testing.T) {
 		s.reset(sub)
 		s.run("requeue", "2").wants(exitOK, "weir invoices carry")
 		s.yes("invoices", "write-off", "--customer", "cus_c", "--reason", "goodwill").wants(exitOK)
-		s.run("requeue", "2").wants(exitOK, headline, "Its line is written off").omits("carry")
+		s.run("requeue", "2").wants(exitOK, headline, "was written off").omits("carry")
 	})
 }
 
@@ -109,7 +109,8 @@ func TestConfirmationIsRefusedOnceTheInvoiceIsClosed(t *testing.T) {
 	token := tokenIn(s.run("release", "--tenant", "acme").wants(exitOK, "invoice closes at").stdout)
 	s.reset(sub)
 	refused := s.run("release", "--yes", token, "--reason", "it is settled")
-	if !strings.Contains(refused.stderr, "a period has closed for its usage, so nothing was done") {
+	if !strings.Contains(refused.stderr, "an invoice for the usage has closed") ||
+		!strings.Contains(refused.stderr, "nothing was done") {
 		t.Errorf("got:\n%s%s", refused.stdout, refused.stderr)
 	}
 	s.has("quarantined", `SELECT state FROM weir.deliveries WHERE id = 3`)

@@ -75,7 +75,7 @@ func TestEnqueueBadLines(t *testing.T) {
 	file, refused := saved(t.TempDir(), "usage.ndjson", strings.Join(input, "\n")), filepath.Join(t.TempDir(), "bad.ndjson")
 	r := c.run("enqueue", file, "--errors", refused).wants(exitFindings,
 		"line 4: is not one JSON object", "line 5: is not one JSON object", "line 6: is not one JSON object",
-		"line 7: is not valid UTF-8", `line 8: the key "tenat_key" isn't one of an item; did you mean tenant_key?`,
+		"line 7: is not valid UTF-8", `line 8: the key "tenat_key" isn't a field of an item; did you mean tenant_key?`,
 		"line 9: is an array: need an object", "line 10: ", "line 11: mode is 7.5: need a string or a whole number",
 		`line 12: mode is "prod": use live or test`, "line 13: payload holds", "line 14: ", "line 15: is longer than 4.0 MiB",
 		"15 records read: 3 enqueued, 0 already there, 0 already there with another payload, 12 invalid")
@@ -161,7 +161,7 @@ func TestEnqueueCSV(t *testing.T) {
 		`t1,"never closed,test,1,x,1,` + "\r\n" + "lost,lost\r\n"
 	c.run("enqueue", "--encoding", "utf-8", "--exporter", "free").wants(exitFindings,
 		"line 5: has 3 columns, the header has 7", "line 6: ", "line 7: payload.customer is not valid UTF-8",
-		"line 10: ", "takes everything up to line", "3 enqueued", "4 invalid")
+		"line 10: ", "runs on to line", "3 enqueued", "4 invalid")
 	var got string
 	err := db.Pool().QueryRow(t.Context(), `SELECT string_agg(concat_ws('|', subject_ref, payload->'value', order_key), ' ' ORDER BY id) FROM weir.items`).Scan(&got)
 	if want := `a, with a comma|"0.10000000000000000001"|k b|"7" f|"1"`; err != nil || got != want {
@@ -212,7 +212,7 @@ func TestEnqueueTellsWhatCanNeverBeSent(t *testing.T) {
 		`{"customer":"cus_1","meter":"m","value":1,"timestamp":"2026-03-01 12:00"}`:  "line 1: payload.timestamp names no time zone",
 		`{"customer":"cus_1","meter":"m","value":1,"timestamp":1772366400000}`:       "write whole seconds, not milliseconds",
 		`{"customer":"cus_1","meter":"m","value":0.30000000000000004,"timestamp":1}`: "value has more than 15 digits or 12 decimals: 0.30000000000000004: round it",
-		`{"custmer":"cus_1","meter":"m","value":1,"timestamp":1}`:                    "customer is missing: need Stripe's customer, as in cus_Q1; is it meant by custmer?",
+		`{"custmer":"cus_1","meter":"m","value":1,"timestamp":1}`:                    "customer is missing: set it to the id of Stripe's customer, as in cus_Q1; did you name it custmer?",
 	} {
 		c.stdin = `{"tenant_key":"t","subject_ref":"r","mode":"test","mapping_version":"1","payload":` +
 			strings.Replace(payload, "%s", time.Now().UTC().Format(time.RFC3339), 1) + `}`
@@ -245,8 +245,8 @@ func TestReplace(t *testing.T) {
 			VALUES ('t', $1, 'test', '1', jsonb_build_object('custmer', 'cus_1', 'meter', 'm', 'value', 1, 'timestamp', now()))`, ref)
 	}
 	db.QuarantineMalformed(t)
-	c.run("replace", "--tenant", "t").wants(exitOK, "Nothing to do", "no change is given")
-	c.run("replace", "1").wants(exitFindings, "no change is given")
+	c.run("replace", "--tenant", "t").wants(exitOK, "Nothing to do", "--payload", "weir requeue")
+	c.run("replace", "1").wants(exitFindings, "it is quarantined", "--payload", "weir requeue")
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": 7}`).wants(exitFindings, "customer is not a string", "none of the items can be replaced")
 	c.run("replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "customer": "cus_2"}`).wants(exitFindings, "customer is there twice")
 	fix := []string{"replace", "--tenant", "t", "--payload", `{"customer": "cus_1", "custmer": null}`}

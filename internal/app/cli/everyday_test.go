@@ -125,7 +125,7 @@ func TestPauseAndResume(t *testing.T) {
 	s.follows("weir pause --lane events", "paused by ann", "1 item waiting")
 	s.run("pause", "events").wants(exitOK, "(maintenance)", "Nothing to do")
 	s.run("show", "1").wants(exitOK, "paused by ann", "weir resume events")
-	s.run("retry", "1").wants(exitOK, "they wait: it is paused by ann")
+	s.run("retry", "1").wants(exitOK, "must wait: the lane is paused by ann")
 	s.follows("weir retry 1")
 	s.deliver("a/shipped")
 	s.receives()
@@ -190,12 +190,12 @@ func TestReplayRefusesUsage(t *testing.T) {
 	id := arg(stage(t, db, "billed", machine.Accepted))
 	c.run("replay", "--lane", "stripe").wants(exitUsage, "would bill twice")
 	c.run("replay", "--since", "1h").wants(exitUsage, "would bill twice")
-	c.run("replay", id).wants(exitFindings, "would bill twice", "Nothing to do")
+	c.run("replay", id).wants(exitFindings, "would bill twice", "all of these items are left out")
 
 	s := newOrderShop(t, machine.BestEffort)
 	s.db.Exec(t, enqueueFor, "acme", "events")
 	s.deliver()
-	s.run("replay", "--lane", "events").wants(exitFindings, "it is usage", "Nothing to do")
+	s.run("replay", "--lane", "events").wants(exitFindings, "it is usage", "all of these items are left out")
 }
 
 // A replay of several transactions keeps the order, and needs no more than an operator's privileges.

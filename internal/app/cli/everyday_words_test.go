@@ -61,7 +61,7 @@ func TestFindEventsOfAnOutboxTable(t *testing.T) {
 	const entry = `{table: public.events, order_by: id, after_move: delete, items: {events: {tenant_key: tenant}}}`
 	c, db, _ := withTables(t, table, nullLanes+"subscriptions: {theirs: "+entry+"}\n")
 	db.Exec(t, `INSERT INTO events (tenant, payload) VALUES ('acme', '{"order": 4711}')`)
-	confirmMigration(c, "its destination counts it as two")
+	confirmMigration(c, "its destination counts it twice")
 	c.run("run", "--once").wants(exitOK)
 	c.run("queue").wants(exitOK, "No item needs you.")
 	c.run("list", "--subject", "4711").wants(exitOK, "--payload-has key=value")
@@ -70,6 +70,6 @@ func TestFindEventsOfAnOutboxTable(t *testing.T) {
 	db.Exec(t, `INSERT INTO events (tenant, payload) VALUES (NULL, '{"order": 4712}')`)
 	c.run("run", "--once")
 	for _, command := range []string{"list", "queue"} {
-		c.run(command).wants(exitOK, "outbox table `public.events` aren't items yet", "weir subscriptions")
+		c.run(command).wants(exitOK, "outbox table `public.events` aren't queued for sending yet", "weir subscriptions")
 	}
 }

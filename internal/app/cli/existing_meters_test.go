@@ -170,9 +170,10 @@ func TestHeldUsageNamesTheLaneOfTheTenantsRow(t *testing.T) {
 	m.start()
 	m.rows("calls", 1)
 	m.db.Exec(t, `INSERT INTO weir.usage (tenant_key, meter, at) VALUES ('other', 'calls', $1)`, m.hour)
+	const noCustomer = "held on meter `calls`, so it isn't billed yet. The tenant has no customer"
 	pgtest.Eventually(t, time.Minute, func() error {
 		out := m.run("status").stdout
-		if strings.Count(out, "names the lane eu") != 1 || strings.Count(out, "held on meter `calls`: The tenant has no customer") != 1 {
+		if strings.Count(out, "names the lane eu") != 1 || strings.Count(out, noCustomer) != 1 {
 			return fmt.Errorf("status says\n%s", out)
 		}
 		return nil

@@ -46,7 +46,7 @@ func TestRawEventIsFoundHoweverItWasRecorded(t *testing.T) {
 	if got := foundEvents(c, "7f3a"); len(got) != 2 || got[0].Quantity != "1" || got[1].Quantity != "2" {
 		t.Errorf("want the request's two events, got %+v", got)
 	}
-	c.run(refundOf("7f3a")...).wants(exitFailed, "Refund each by itself", "--event 7f3a/output")
+	c.run(refundOf("7f3a")...).wants(exitFailed, "one by one", "--event 7f3a/output")
 	c.run("list", "--subject-contains", "7f3a").wants(exitOK, "weir explain 7f3a").omits("--payload-has")
 
 	db.Exec(t, `SET LOCAL session_replication_role = replica; TRUNCATE weir.usage`)

@@ -54,7 +54,7 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	c, db, edit := withTables(t, `CREATE TABLE chats AS SELECT 1 AS id, 'cus_1' AS account_id;
 		CREATE TABLE messages (chat_id int, input_tokens int, output_tokens int, refunded bool, created_at timestamptz)`, page)
 	const message = `INSERT INTO messages VALUES (1, 400, 100, false, now() - interval '1d')`
-	c.run("doctor", "--offline").wants(exitFindings, "lacks usage.tables.messages.meters.tokens")
+	c.run("doctor", "--offline").wants(exitFindings, "usage.tables.messages.meters.tokens hasn't been applied")
 	db.Exec(t, c.run("migrate", "sql").wants(exitOK).stdout)
 	db.Exec(t, message)
 	var u Upgrade
@@ -65,7 +65,7 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 
 	edit("input_tokens + ", "")
 	edit("tokens: {}", "tokens: {}\n    images: {}")
-	c.run("doctor", "--offline").wants(exitFindings, "differs from usage.tables.messages", "so far: images")
+	c.run("doctor", "--offline").wants(exitFindings, "differs from the setting usage.tables.messages", "so far: images")
 	c.run("migrate", "up").wants(exitOK, "Applied")
 	db.Exec(t, `SET LOCAL session_replication_role = replica;`+message)
 	c.run("test", "billed").wants(exitFindings, "500", "--table messages --why loaded")
@@ -84,7 +84,7 @@ func TestSettingsSayWhatIsBilled(t *testing.T) {
 	c.run("test", "billed").wants(exitOK, "700")
 
 	edit("images: {}", "a: {aggregate: last, repeat: false}\n    b: {aggregate: last, repeat: false, event: a}\n    messages: {aggregate: unique}")
-	c.run("migrate", "up").wants(exitOK, "QUESTION", "its own event")
+	c.run("migrate", "up").wants(exitOK, "QUESTION", "a different value for the setting event")
 	c.run("usage", "attach", "public.messages").wants(exitFailed, "--map key=")
 }
 

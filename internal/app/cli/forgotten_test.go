@@ -14,7 +14,7 @@ func TestForgottenSlotIsNamedAndDropped(t *testing.T) {
 	old := db.Name() + "_old"
 	c.run("slot", "create", "--set", "replication.slot="+old).wants(exitOK, "Created slot")
 	drop := "weir slot drop --set replication.slot=" + old
-	c.run("slot", "status").wants(exitOK, "UNUSED SLOT", old, "a relay has used it", drop)
+	c.run("slot", "status").wants(exitOK, "UNUSED SLOT", old, "relay used it earlier", drop)
 	c.run("status").wants(exitOK, "UNUSED SLOT", old, drop)
 	expect(t, diagnose(c, exitFindings, "--offline"), "slots", doctor.Fail, old)
 	c.run("slot", "status", "--set", "replication.slot="+old).wants(exitOK, "NOBODY READS IT")

@@ -56,7 +56,7 @@ func TestFutureRowOfAMaximumIsHeldUntilItIsCorrected(t *testing.T) {
 			s.has("cus_s 5", sentSQL)
 			s.run("doctor").wants(exitFindings, "dated in the future", "weir usage correct")
 			at := s.ahead.UTC().Format(time.RFC3339)
-			s.run("usage", "write-off", "--held", "future").wants(exitFailed, "no held usage fits")
+			s.run("usage", "write-off", "--held", "future").wants(exitFailed, "no held usage matches")
 
 			correct := []string{"usage", "correct", "--tenant", "cus_s", "--meter", "seats", "--at", at, "--to", "12"}
 			s.yes(append(correct, "--reason", "a wrong day")...).wants(exitOK)
@@ -93,7 +93,7 @@ func TestFutureRowsCanBeDropped(t *testing.T) {
 			s.run("doctor").wants(exitFindings, "dated in the future", "weir usage write-off --held future")
 			drop := []string{"usage", "write-off", "--held", "future"}
 			s.yes(append(drop, "--reason", "a wrong day")...).wants(exitOK, "90")
-			s.run(drop...).wants(exitFailed, "no held usage fits")
+			s.run(drop...).wants(exitFailed, "no held usage matches")
 			s.record(12, time.Now())
 			s.isNamed(false)
 			s.has("0", `SELECT ((SELECT count(*) FROM weir.windows WHERE last_at > now()) + count(*))::text FROM weir.seen WHERE from_at > now()`)

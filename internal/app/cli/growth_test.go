@@ -31,7 +31,7 @@ func TestStatusSaysThatTheDefaultKeepFillsADisk(t *testing.T) {
 		db.Exec(t, strings.ReplaceAll(busyDaySQL, "$1", tt.items))
 		configure(t, c, tt.settings+"\n")
 		status := strings.Join(strings.Fields(c.run("status").stdout), " ")
-		for _, text := range []string{"its default keep of", "record raw usage", "set lanes.stripe.keep"} {
+		for _, text := range []string{"(the default of keep)", "record raw usage", "set lanes.stripe.keep"} {
 			if strings.Contains(status, text) != tt.warns {
 				t.Errorf("%s items with %s: %q must be there: %t\n%s", tt.items, tt.settings, text, tt.warns, status)
 			}

@@ -43,18 +43,18 @@ VALUES ('stripe', 'test', 'cus_1', 'in_1', '', 'tokens', now(), now(), 'differs'
 	c.run("doctor", "--offline", "--json").wants(exitFindings).json(&findings)
 	status, top := c.run("status").wants(exitOK).stdout, c.run("top").wants(exitOK).stdout
 	for text, level := range map[string]doctor.Level{
-		"1 item is rejected":                    doctor.Fail,
-		"which no relay runs":                   doctor.Fail,
-		"raw usage that no relay":               doctor.Fail,
-		"items with the same identities":        doctor.Fail,
-		"its url differs":                       doctor.Fail,
-		"(step claim). Items wait":              doctor.Fail,
-		"1 hour differs from Stripe":            doctor.Fail,
-		"1 invoice line differs":                doctor.Fail,
-		"1 delivery row has lost":               doctor.Fail,
-		"old rows of items stay":                doctor.Warn,
-		"cover 2 accepted items":                doctor.Warn,
-		"subscription orders: its view is gone": doctor.Fail,
+		"1 item is rejected":                       doctor.Fail,
+		"which no relay runs":                      doctor.Fail,
+		"raw usage that no relay":                  doctor.Fail,
+		"items with the same identities":           doctor.Fail,
+		"its url differs":                          doctor.Fail,
+		"(step claim). Items wait":                 doctor.Fail,
+		"1 hour of sent usage differs from Stripe": doctor.Fail,
+		"1 invoice line differs":                   doctor.Fail,
+		"1 item was deleted from the outbox":       doctor.Fail,
+		"old rows of items stay":                   doctor.Warn,
+		"cover 2 accepted items":                   doctor.Warn,
+		"subscription orders: its view is gone":    doctor.Fail,
 	} {
 		var got doctor.Level
 		for _, f := range findings {

@@ -21,7 +21,7 @@ func TestUsageThatIsHeldForDraftsNeedsNobody(t *testing.T) {
 	d.enqueueTokens(time.Hour, "twice", 600)
 	d.db.Exec(t, `SET LOCAL session_replication_role = replica; UPDATE weir.outbox SET inserted_at = now() - interval '20 minutes'`)
 	d.relay()
-	status := d.comesToSay("status", "holds usage that two subscriptions", "Nothing needs you")
+	status := d.comesToSay("status", "holds back a customer's usage, because two subscriptions", "Nothing needs you")
 	if strings.Contains(status, "Act now") || strings.Contains(status, "is behind") {
 		t.Error(status)
 	}

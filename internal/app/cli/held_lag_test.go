@@ -71,7 +71,7 @@ func TestUsageThatIsHeldBetweenRoundsIsShownOnceWithItsAmount(t *testing.T) {
 			d.db.Exec(t, anHourPassesSQL)
 			pgtest.Eventually(t, 2*time.Minute, func() error {
 				queue := w.get(w.console + "/queue")
-				if !strings.Contains(queue, "300 of tokens waits") || !strings.Contains(w.get(w.metrics+"/metrics"), `severity="ticket"`) {
+				if !strings.Contains(queue, "300 of tokens is held back") || !strings.Contains(w.get(w.metrics+"/metrics"), `severity="ticket"`) {
 					return fmt.Errorf("the console or the gauge lacks the ticket:\n%s", mainOf(queue))
 				}
 				return nil
@@ -80,7 +80,7 @@ func TestUsageThatIsHeldBetweenRoundsIsShownOnceWithItsAmount(t *testing.T) {
 			d.run("status", "--json").omits("delayed.doubled")
 
 			record(d, time.Since(d.zero), "twice", 7)
-			d.comesToSay("explain cus_twice", "307 less  two subscriptions or prices would each bill it")
+			d.comesToSay("explain cus_twice", "307 less  weir holds this usage, because two subscriptions")
 			d.run("explain", "cus_twice").wants(exitOK, "payers.two_subscriptions").omits(" 300 ", " 100 ")
 		})
 	}

@@ -36,19 +36,19 @@ func TestStandingHold(t *testing.T) {
 		t.Errorf("a warning about a lane that exists:\n%s", shown.stdout)
 	}
 	unseen := enqueue("acme", "stripe")
-	c.run("hold", "--yes", "--token", tokenIn(shown.stdout), "--reason", "disputed").wants(exitOK, "The hold stands", "1 later item")
+	c.run("hold", "--yes", "--token", tokenIn(shown.stdout), "--reason", "disputed").wants(exitOK, "Later items are held too", "1 later item")
 	later := enqueue("acme", "stripe")
 	are(machine.Quarantined, unseen, later)
 	are(machine.Pending, enqueue("acme", "mail"), enqueue("other", "stripe"))
 	c.run("show", arg(later)).wants(exitOK, "held: disputed")
 
-	c.run("requeue", "--tenant", "acme").wants(exitFindings, "has a standing hold", "Nothing to do")
+	c.run("requeue", "--tenant", "acme").wants(exitFindings, "is on hold", "weir release --tenant acme", "all of these items are left out")
 	c.run("release", arg(unseen)).wants(exitOK, "stays: to end it")
 	c.confirm("this one is right", "release", arg(unseen)).wants(exitOK, "1 item moved")
 	are(machine.Quarantined, enqueue("acme", "stripe"))
 
 	// The release waits for a producer whose item the hold has caught, and stops no other.
-	shown = c.run("release", "--tenant", "acme").wants(exitOK, "(disputed) ends", "Would release 2 items, and end the standing hold")
+	shown = c.run("release", "--tenant", "acme").wants(exitOK, "(disputed), ends", "Would release 2 items, and end the standing hold")
 	producer, err := db.Pool().Begin(t.Context())
 	must(err)
 	var open int64
@@ -63,7 +63,7 @@ func TestStandingHold(t *testing.T) {
 	c.run("release").wants(exitOK, "Nothing to do")
 
 	db.Exec(t, `INSERT INTO weir.customers (tenant_key, customer) VALUES ('t_9', 'cus_9')`)
-	c.run("hold", "--tenant", "cus_9").wants(exitOK, "also has the tenant_key", "t_9")
+	c.run("hold", "--tenant", "cus_9").wants(exitOK, "also has usage under the tenant_key", "t_9")
 	c.run("hold", "--tenant", "acme", "--lane", "strip").wants(exitOK, "no lane strip, so this may hold nothing")
 	c.confirm("one item", "hold", "--tenant", "acme", "--limit", "1").wants(exitOK, "1 item moved")
 	are(machine.Pending, enqueue("acme", "stripe"))
@@ -83,7 +83,7 @@ func TestStandingHoldMoves(t *testing.T) {
 			return s.run(action, "--database", label, "--yes", "--token", tokenIn(shown.stdout), "--reason", "dispute")
 		}
 		done := confirm()
-		if strings.Contains(done.stderr, "weir has found no price") { // the relay learns once that the customer is free
+		if strings.Contains(done.stderr, "the usage has no price") { // the relay learns once that the customer is free
 			done = confirm()
 		}
 		done.wants(exitOK)

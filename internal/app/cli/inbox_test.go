@@ -47,16 +47,16 @@ func TestInboxPrune(t *testing.T) {
 		"":                                     "no consumer is selected",
 		"billing":                              "add --keep",
 		"billing --keep 0s":                    "above zero",
-		"billing --keep 23h":                   "take effect twice",
+		"billing --keep 23h":                   "apply it twice",
 		"billing --keep 40d --yes":             "--token",
-		reports.Consumer("eu") + " --keep 30d": "take effect twice",
+		reports.Consumer("eu") + " --keep 30d": "apply it twice",
 	} {
 		c.run(strings.Fields("inbox prune "+args)...).wants(exitUsage, says)
 	}
 	c.run("config", "check", "--config", saved(t.TempDir(), "weir.yaml", "inbox: {consumers: {a: {keep: 2d}}}\nlanes: {slow: {type: null, horizon: 3d}}")).
-		wants(exitUsage, "inbox.consumers.a.keep", "take effect twice")
+		wants(exitUsage, "inbox.consumers.a.keep", "handle it twice")
 	messages := saved(t.TempDir(), "weir.yaml", "lanes: {hooks: {type: webhook, horizon: 7d, webhook: {url: 'https://example.com'}}}")
-	c.run("inbox", "prune", "billing", "--keep", "2d", "--config", messages).wants(exitUsage, "take effect twice")
+	c.run("inbox", "prune", "billing", "--keep", "2d", "--config", messages).wants(exitUsage, "apply it twice")
 
 	token := tokenIn(c.run("inbox", "prune", "billing", "--keep", "40d").wants(exitOK, "Would remove 1 handled message of billing").stdout)
 	db.Exec(t, `INSERT INTO weir.inbox (consumer, message_id, received_at) VALUES ('billing', 'old since', now() - interval '960 hours')`)

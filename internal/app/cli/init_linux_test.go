@@ -41,7 +41,7 @@ func TestInitAsks(t *testing.T) {
 	c, db, _ := withTables(t, tutorial(t)[0].text, "")
 	const endOfInput = "\x04"
 	for _, step := range []struct{ typed, shown, tables string }{
-		{endOfInput, "--old-job yes below", ""},
+		{endOfInput, "--old-job yes in the command below", ""},
 		{"maybe\ny\nyes\nNo\nyes\nno\nyes\nno\n", "--unprorated waive --uninvoiced carry --dropped waive --void ask --old-job yes --apply", ""},
 		{"no\nno\nyes\nno\nyes\nno\nyes\n", "void: waive", "requests"},
 	} {

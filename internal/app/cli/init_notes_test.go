@@ -9,13 +9,13 @@ func TestInitAppliesBeforeTheFirstCustomer(t *testing.T) {
 	c, _, _ := withTables(t, payingTeamSQL+unknownCallerSQL+`UPDATE calls SET team_id = 1;
 		UPDATE teams SET stripe_customer_id = NULL; ALTER TABLE teams ADD billable bool`, "")
 	t.Log(c.run("init", "--old-job=no", "--apply").
-		wants(exitOK, "Warning: nobody would be billed", "whatever public.teams.billable is", "count from now on").stdout)
+		wants(exitOK, "Warning: nobody would be billed", "whatever public.teams.billable is", "records new rows of public.calls").stdout)
 }
 
 func TestInitMayBeToldToBillNobody(t *testing.T) {
 	c, _, _ := withTables(t, payingTeamSQL+unknownCallerSQL, "")
 	c.run("init", "--old-job=no", "--apply").wants(exitFailed, "--allow-no-bills")
-	c.run("init", "--old-job=no", "--apply", "--allow-no-bills").wants(exitOK, "count from now on")
+	c.run("init", "--old-job=no", "--apply", "--allow-no-bills").wants(exitOK, "records new rows of public.calls")
 }
 
 func TestInitLeavesAnOutboxAlone(t *testing.T) {
@@ -26,7 +26,7 @@ func TestInitLeavesAnOutboxAlone(t *testing.T) {
 	c.run("init", "--table=usage_outbox").wants(exitOK, "looks like an outbox", "own-outbox.md")
 	refuses := func() {
 		t.Helper()
-		c.run("init", "--old-job=no", "--apply", "--table=usage_outbox").wants(exitFailed, "sends and deletes", "own-outbox.md")
+		c.run("init", "--old-job=no", "--apply", "--table=usage_outbox").wants(exitFailed, "sends and then deletes", "own-outbox.md")
 		c.run("init", "--old-job=no", "--apply").wants(exitFailed)
 		finds(t, db, `SELECT source FROM weir.followed_meters`, "")
 	}

@@ -78,7 +78,7 @@ func TestInitAgain(t *testing.T) {
 	c.run("init", "--old-job=yes", "--apply").wants(exitOK, "nothing was changed")
 	c.run("init", "--old-job=no", "--apply").wants(exitUsage, "cutover")
 	c.run("init", "--old-job=yes", "--apply", "--table=requests").wants(exitFailed, "guesses none")
-	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens=1").wants(exitUsage, "changes none")
+	c.run("init", "--old-job=yes", "--apply", "--meter=input_tokens=1").wants(exitUsage, "doesn't change existing meters")
 	sources("input_tokens")
 	if textOf(file) != first || !strings.HasPrefix(first, own) || !strings.Contains(first, "shadow: true") {
 		t.Errorf("the settings are\n%s", textOf(file))
@@ -135,7 +135,7 @@ func TestInitWithRetriedJobs(t *testing.T) {
 	c := newCLI(t, append(way(t, db.URL()), "WEIR_CONFIG="+file)...)
 	c.run("test", "reset").wants(exitOK)
 	c.run("init", "--table=files").wants(exitFailed, "says when")
-	c.run("init", "--where=status = 'done'", "--old-job=no", "--apply").wants(exitOK, "No meter bills prompt_tokens")
+	c.run("init", "--where=status = 'done'", "--old-job=no", "--apply").wants(exitOK, "No meter bills these columns: prompt_tokens")
 	db.Exec(t, `INSERT INTO jobs VALUES (1, 1, 'failed', 70, 30, now())`)
 	c.run("test", "billed").wants(exitOK, "Nothing would be billed")
 	db.Exec(t, `UPDATE jobs SET status = 'done'`)

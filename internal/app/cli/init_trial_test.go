@@ -24,7 +24,7 @@ func TestInitTriesItsProposal(t *testing.T) {
 	finds(t, db, `SELECT tgname::text FROM pg_trigger WHERE tgrelid = 'calls'::regclass`, "")
 
 	t.Log(c.run(initWith("--tenant=workspace")...).
-		wants(exitOK, "cus_1     419", "2 of 4 rows found no customer", "--where has_started").stdout)
+		wants(exitOK, "cus_1     419", "No customer was found for 2 of 4 rows", "--where has_started").stdout)
 	c.run(initWith("--tenant=workspace", "--where=tokens > 299", "--apply", "--allow-no-bills")...).wants(exitOK)
 	db.Exec(t, `INSERT INTO calls VALUES ('acme', 'eu', 300, true, now())`)
 	c.run("test", "billed", "--json").wants(exitOK, "cus_1", `"300"`)

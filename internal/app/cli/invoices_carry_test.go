@@ -56,9 +56,9 @@ func TestPeakBeforeAPriceChangeIsNotCarried(t *testing.T) {
 				return
 			} else if tt.differs {
 				d.run("invoices", "late").wants(exitFindings)
-				d.run("invoices", "carry").wants(exitFailed, "billed once for each period")
+				d.run("invoices", "carry").wants(exitFailed, "billed once a period")
 			} else {
-				d.run("invoices", "late").wants(exitOK, "No difference")
+				d.run("invoices", "late").wants(exitOK, nothingUnsettled)
 				d.run("invoices").wants(exitOK)
 			}
 			d.carries("")

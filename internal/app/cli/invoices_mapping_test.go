@@ -104,7 +104,7 @@ func TestRemappedFeatureIsBilledOnce(t *testing.T) {
 			d.run("reconcile").wants(exitOK, "1 agree, 0 differ")
 			d.compareNow()
 			d.run("invoices").wants(exitOK, "2 equal, 0 differ, 0 not compared")
-			d.run("invoices", "late").wants(exitOK, "No difference")
+			d.run("invoices", "late").wants(exitOK, nothingUnsettled)
 			d.has("confirmed", `SELECT string_agg(state, ' ') FROM weir.deliveries`)
 			d.explains("tokens", "100")
 		})

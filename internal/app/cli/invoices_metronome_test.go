@@ -28,7 +28,7 @@ func TestMetronomeInvoices(t *testing.T) {
 	reads := []string{metronome.ListCustomers, metronome.ListContracts, metronome.ListInvoices, metronome.ListProducts}
 	s.Refuse(http.StatusForbidden, reads...)
 	m.run("run", "--once").wants(exitOK, "accepted=1")
-	m.run("doctor", "--offline").wants(exitOK, "learns no billing periods", "needs the permission to read customers")
+	m.run("doctor", "--offline").wants(exitOK, "can't read its customers' billing periods", "needs the permission to read customers")
 
 	s.Refuse(0, reads...)
 	m.db.Exec(t, `UPDATE weir.reconcilers SET invoices_next_at = now()`)
@@ -38,7 +38,7 @@ func TestMetronomeInvoices(t *testing.T) {
 	if err := m.db.Pool().QueryRow(t.Context(), `SELECT ends FROM weir.period('t', 'tokens', now())`).Scan(&ends); err != nil || !ends.Equal(begins.Add(14*day)) {
 		t.Errorf("the period ends at %v: %v", ends, err)
 	}
-	m.run("invoices", "late", "--customer", "acme").wants(3, acme.ID+" (acme)", " 7 accepted after the invoice was fixed")
+	m.run("invoices", "late", "--customer", "acme").wants(3, acme.ID+" (acme)", " 7 accepted after the invoice was closed")
 	preview := m.run("invoices", "carry", "--customer", "acme")
 	m.run("invoices", "carry", "--customer", "acme", "--yes", "--token", tokenIn(preview.stdout), "--reason", "checked").wants(exitOK, "is carried forward")
 	m.run("invoices").wants(exitOK, " 7 too little, settled")

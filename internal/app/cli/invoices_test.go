@@ -17,6 +17,9 @@ import (
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
+// nothingUnsettled is how weir invoices late begins when it has nothing to list.
+const nothingUnsettled = "None of the invoice lines"
+
 // subscribe gives customers a daily subscription to tokens.
 func (b *billing) subscribe(customers ...string) {
 	create := func(path, form string) string {
@@ -95,10 +98,10 @@ func TestLateUsage(t *testing.T) {
 		return []string{"invoices", verb, "--yes", "--token", preview.Token, "--reason", "a test", "--actor", "ann"}
 	}
 	b.run("run", "--once").wants(exitOK)
-	b.run("invoices", "late").wants(exitOK, "No difference")
+	b.run("invoices", "late").wants(exitOK, nothingUnsettled)
 	enqueue(7)
 	b.run("run", "--once").wants(exitOK, "accepted=1")
-	b.run("invoices", "late").wants(exitFindings, "cus_1", " 7 accepted after the invoice was fixed")
+	b.run("invoices", "late").wants(exitFindings, "cus_1", " 7 accepted after the invoice was closed")
 	b.run("doctor").wants(exitFindings, "1 invoice line differs")
 
 	b.run("invoices", "carry").wants(exitOK, "cost in its own period: 7 cents (USD); now at most: 7 cents (USD)")
@@ -108,7 +111,7 @@ func TestLateUsage(t *testing.T) {
 	b.run(stale...).wants(exitFailed, "changed")
 	carry := settle("carry")
 	b.run(carry...).wants(exitOK, "11", "This usage is carried forward")
-	b.run(carry...).wants(exitFailed, "no unsettled line")
+	b.run(carry...).wants(exitFailed, "no invoice line with an unsettled difference")
 	b.run("run", "--once").wants(exitOK, "accepted=1")
 	b.run("invoices").wants(exitOK, " 11 too little, settled")
 
@@ -138,7 +141,7 @@ func TestCarryForwardSetting(t *testing.T) {
 		return path
 	}
 	b.run("run", "--once", "--config", file("sum")).wants(exitOK, "carried late usage forward", "accepted=2")
-	b.run("invoices", "late").wants(exitOK, "No difference")
+	b.run("invoices", "late").wants(exitOK, nothingUnsettled)
 	b.run("run", "--once", "--config", file("last")).wants(exitUsage, "carry_forward")
 }
 

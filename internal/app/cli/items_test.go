@@ -142,7 +142,7 @@ func TestShow(t *testing.T) {
 	t.Parallel()
 	c, db := onDatabase(t)
 	wants := map[machine.State][]string{
-		machine.Pending:     {"the relay will send it", "weir status"},
+		machine.Pending:     {"No relay runs", "will send this item", "weir status"},
 		machine.Leased:      {"held by", "w1", "a relay is sending it"},
 		machine.Accepted:    {"accepted", "the provider has accepted it"},
 		machine.Confirmed:   {"the provider's records confirm it"},
