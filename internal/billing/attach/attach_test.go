@@ -275,12 +275,12 @@ func TestFailingRowsWaitAlone(t *testing.T) {
 		db.Exec(t, `INSERT INTO facts VALUES `+rows)
 	}
 	one, other := &pass.Cutter{DB: fresh(t, db), Source: "facts"}, &pass.Cutter{DB: fresh(t, db), Source: "facts"}
-	counts(one, "0.000000013", `"n/a"), and the rows of such transactions wait, 2 in all`)
+	counts(one, "0.000000013", `"n/a"), so no row of that transaction is counted (such transactions in all, 2)`)
 	db.Exec(t, `INSERT INTO facts VALUES ('16')`)
-	counts(one, "0.000000029", "2 in all")
-	counts(one, "0.000000029", "2 in all")
+	counts(one, "0.000000029", "in all, 2)")
+	counts(one, "0.000000029", "in all, 2)")
 	db.Exec(t, `UPDATE facts SET bytes = '32' WHERE bytes = 'n/a'`)
-	counts(other, "0.000000063", "1 in all")
+	counts(other, "0.000000063", "in all, 1)")
 	db.Exec(t, `DELETE FROM facts WHERE bytes = 'a b'`)
 	counts(one, "0.000000063", "")
 	db.Exec(t, `INSERT INTO facts VALUES ('1')`)

@@ -25,10 +25,10 @@ func TestPreviewSaysWhereRowsGo(t *testing.T) {
 		settings Settings
 		preview  []string
 	}{
-		{with("k = 'paid'", ""), []string{"events gets 2 of them", "1 of them goes to no lane", "is held"}},
+		{with("k = 'paid'", ""), []string{"events gets 2 of them", "1 of them goes to no lane", "left pending and unsent"}},
 		{with("k = 'paid'", "skip"), []string{"1 of them goes to no lane", "DELETED"}},
 		{with("k = 'paid'", "hold"), nil},
-		{with("k = 'payed'", "hold"), []string{"events gets 0 of them", "3 of them go to no lane", "is held"}},
+		{with("k = 'payed'", "hold"), []string{"events gets 0 of them", "3 of them go to no lane", "left pending and unsent"}},
 		{with("k = 'payed'", "skip"), []string{"DELETED"}},
 		{with("k::int > 0", "skip"), []string{"fails for some rows"}},
 		{twoEntries, []string{"subscriptions.u takes 1 of them too", "items: {"}},

@@ -66,7 +66,7 @@ func TestRestartedSequenceLosesNoRow(t *testing.T) {
 			w.empty()
 			w.adds(`TRUNCATE outbox RESTART IDENTITY; SELECT emit('a', 1), emit('b', 3), emit('a', 4)`, c.atOnce) // equal, different, new
 			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%restart%subscriptions.events.key_version: 2%'`, c.held)
-			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%with key:%'`, "0")
+			w.has(`SELECT count(*) FROM weir.held_rows WHERE error LIKE '%set key %'`, "0")
 			w.configure(c.settings+secondVersion, "")
 			w.adds(`SELECT`, c.later)
 			w.sends("1 2 1 3 4")
