@@ -172,7 +172,7 @@ func (b *book) notes(t *tally, bill *Bill) (notes []string) {
 		if c.Possible || b.line.Status == verdict.NotCompared {
 			note("The invoice may be wrong by up to %s%s.", Number(c.Quantity.Abs()), because(c))
 		} else if isNoted(c) {
-			note("A quantity of %s was %s.", Number(c.Quantity.Abs()), c.Why)
+			note("About this invoice line: %s %s.", Number(c.Quantity.Abs()), c.Why)
 		}
 	}
 	for _, text := range b.line.Notes {

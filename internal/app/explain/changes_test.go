@@ -171,5 +171,5 @@ func TestUsageOnTwoLinesIsOwedOnce(t *testing.T) {
 	w.invoice(lineOf("tokens", 1000), second)
 	b := w.read(Query{Name: "in_2"}).Bills[0]
 	same(t, b.Invoice.Owed.Decimal, "0")
-	says(t, b.Notes, "1,000 was billed by a line of invoice in_1 too")
+	says(t, b.Notes, "1,000 billed by a line of invoice in_1 too")
 }

@@ -153,14 +153,14 @@ func TestStoredCausesBecomeStepsOrNotes(t *testing.T) {
 	w.differ("7", `[{"code": "corrected_max", "quantity": "3", "why": "taken off a peak by a correction"}]`)
 	r = w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 10 = 10 = 10")
-	says(t, r.Bills[0].Notes, "3 was taken off a peak by a correction.")
+	says(t, r.Bills[0].Notes, "line: 3 taken off a peak by a correction.")
 	same(t, r.Bills[0].Agrees, "false")
 
 	w.invoice(lineOf("tokens", 7))
 	w.differ("10", `[{"code": "of_a_later_release", "quantity": "-3", "why": "lost on its way"}]`)
 	r = w.read(Query{Name: "in_1"})
 	bills(t, r, "tokens 10 = 10 unexplained-3 = 7")
-	says(t, r.Bills[0].Notes, "3 was lost on its way.")
+	says(t, r.Bills[0].Notes, "line: 3 lost on its way.")
 
 	item := lineOf("tokens", 15)
 	item.Doubt = "the line is an invoice item"

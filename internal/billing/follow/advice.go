@@ -431,8 +431,12 @@ func (b Backlog) Loss() string {
 	if b.Reason == MaxValue || b.Reason == forgotten {
 		return fmt.Sprintf("gives up %s for good: %s will never be %s", units.Plural(rows, "event"), usage.Words(), fate)
 	}
-	return fmt.Sprintf("gives up the unbilled usage of %s for good, without changing your table: %s will never be %s",
+	loss := fmt.Sprintf("gives up the unbilled usage of %s for good, without changing your table: %s will never be %s",
 		units.Plural(rows, "row"), usage.Words(), fate)
+	if slices.ContainsFunc(b.Waiting, func(w Waiting) bool { return w.Cause == "admitted" }) {
+		loss += ", and the running rows that now match the setting `where` stay free from now on too"
+	}
+	return loss
 }
 
 func (b Backlog) fix() string {

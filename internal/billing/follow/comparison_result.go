@@ -256,7 +256,7 @@ func (c Comparison) findings() (all []problem.Case) {
 				"weir then asks you whether to bill the rows that aren't older than usage.keep. If the rows are meant to "+
 				"have no quantity, run `weir usage settle "+
 				"--table "+sanitize.Argument(c.Source)+" --why "+stopped+" --dismiss`. If you fix the application instead, "+
-				"this warning ends within a day",
+				"weir stops reporting this within a day, but these rows bill nothing while they have no quantity",
 			"new rows of %s bill nothing for `%s`: the meter's value is NULL or 0 in %s since %s, such as the row `%s`",
 			c.Table, c.Meter, units.Plural(rows.Rows, "row"), units.Time(rows.Since), rows.Key)
 		p.Since = &rows.Since

@@ -138,8 +138,8 @@ func (s Settings) Validate() error {
 				"the meter counts, such as user_id")
 			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique meters, and for time_weighted meters of a table "+
 				"without the setting until: remove it")
-			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has the setting until, so this meter "+
-				"needs the aggregate time_weighted")
+			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has the setting until, so its rows are "+
+				"billed by their duration: set usage.meters.%s.aggregate to time_weighted, or remove until", meter)
 			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
 				"the table has the setting until, which says when each row ends: remove the meter's expire_after")
 			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,

@@ -323,8 +323,8 @@ WITH said AS NOT MATERIALIZED (
 )`
 
 var errNoView = errors.New("there is no such view with the columns tenant_key and customer " +
-	"(if a migration tool has dropped the view, put the view's query into usage.customers_query, " +
-	"including any edits that you made)")
+	"(if a migration tool has dropped the view, create the view again. Or put the view's query, with your edits, into " +
+	"usage.customers_query, remove usage.customers_from, and run `weir migrate up` and `weir migrate roles`)")
 
 // rowsSQL returns the beginning of a statement that has the view's rows.
 func rowsSQL(ctx context.Context, db machine.DB, view string) (string, error) {

@@ -69,12 +69,13 @@ weir invoices carry can bill on a later invoice. The exit code is 3 if anything 
 				w.Say("%s", advice)
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return !l.Missed.IsZero() }) {
-				w.Say("MISSED is the part that can be carried forward. Bill the missed usage on the next invoice with " +
-					"weir invoices carry, or give it up with weir invoices write-off.")
+				w.Say("MISSED is the part that weir can usually carry forward. Bill the missed usage on the next invoice with " +
+					"weir invoices carry, or give it up with weir invoices write-off. If the customer has no subscription that " +
+					"bills the meter now, weir can't carry the usage: bill it by hand instead.")
 			} else {
 				w.Say("MISSED is 0, which means that weir can't carry any of this forward to a later invoice. Unless a step " +
-					"above changes that, look up each invoice with weir explain, and correct the bill by hand if need be. " +
-					"Then close the difference with weir invoices write-off.")
+					"above changes that, look up each invoice (or the customer, if there is none) with weir explain, " +
+					"and correct the bill by hand if need be. Then close the difference with weir invoices write-off.")
 			}
 			if slices.ContainsFunc(lines, func(l LateLine) bool { return l.Refund.Currency != "" }) {
 				w.Say("After you have paid a refund, record it with weir invoices write-off --billed-by-hand.")
@@ -92,7 +93,11 @@ func printLate(w kit.Text, lines []LateLine) {
 	for _, l := range lines {
 		var why []string
 		if l.Amount.IsNegative() {
-			why = append(why, l.Amount.Neg().String()+" billed too much")
+			excess := l.Amount.Neg().String() + " billed too much"
+			if len(l.Causes) == 1 && l.Causes[0].Code == "unmatched" {
+				excess += " if the corrected usage was billed"
+			}
+			why = append(why, excess)
 		}
 		for _, c := range l.Causes {
 			why = append(why, invoice.CauseText(c))

@@ -79,7 +79,8 @@ func moveTenant(ctx context.Context, a *kit.App, tenant, to string) error {
 		return action.Inputf("name the tenant by its tenant_key")
 	}
 	if to == from.Label {
-		return action.Inputf("--database and --to are both %s: --database is where the tenant was, and --to where it is now", to)
+		return action.Inputf("--database and --to are both %s: give the database that the tenant leaves as --database, "+
+			"and the one that takes the tenant as --to", to)
 	}
 	target := databases.Listed{Label: to, DB: a.DB.All.Get(to).Pool}
 	h, err := databases.Move{Tenant: tenant, From: from, To: target, All: all}.Plan(ctx)

@@ -112,7 +112,7 @@ var meanings = map[Code]string{
 		"a duplicate event or an edit of the invoice",
 	LessAtProvider: "accepted in time, but missing from the invoice, perhaps because it was dropped, cancelled, edited out, " +
 		"or used before a price change",
-	AcrossBound: "may be billed wrongly, because weir counted that usage by other billing periods than the invoice has",
+	AcrossBound: "possibly billed wrongly, because weir counted that usage by other billing periods than the invoice has",
 	Swallowed: "not credited to the customer, because corrections exceed the line's usage, " +
 		"and the provider never bills less than 0",
 	Regenerated: "carried forward from an invoice that was then regenerated, so it is billed twice",

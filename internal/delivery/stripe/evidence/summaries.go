@@ -155,7 +155,9 @@ func (r *Records) Summaries(ctx context.Context, of lane.SummaryRequest) (map[in
 		return nil, denied(err)
 	}
 	if page.HasMore {
-		return nil, fmt.Errorf("stripe: %s: more than a page for %s: need one summary an hour",
+		return nil, fmt.Errorf("stripe: %s: Stripe's answer for %s has more than the one sum an hour that weir asked for, "+
+			"so weir can't compare it with what was sent. If this happens again, check that the lane talks to Stripe itself, "+
+			"not to a proxy or a mock",
 			step, units.Duration(of.To.Sub(of.From)))
 	}
 	out := make(map[int64]decimal.Decimal, len(page.Data))
