@@ -139,7 +139,7 @@ func (s Settings) Validate() error {
 			wrong.Check(keyed || m.Key == "", at+".key", "is only for unique meters, and for time_weighted meters of a table "+
 				"without the setting until: remove it")
 			wrong.Check(t.Until == "" || aggregate == "time_weighted", at, "the table has the setting until, so its rows are "+
-				"billed by their duration: set usage.meters.%s.aggregate to time_weighted, or remove until", meter)
+				"billed by their duration: set %s to time_weighted, or remove until", setting.Path("meters."+meter+".aggregate"))
 			wrong.Check(t.Until == "" || s.Meters[meter].ExpireAfter == 0, at,
 				"the table has the setting until, which says when each row ends: remove the meter's expire_after")
 			wrong.Check(!t.counters() || aggregate == "sum" && m.Since.IsZero(), at,
