@@ -67,12 +67,12 @@ func (d *draft) standing(ctx context.Context, f inspect.Filter) error {
 	case act == Release:
 		holds, err := control.ReadHolds(ctx, d.db, f.Tenants...)
 		for _, h := range holds {
-			answer := fmt.Sprintf("The hold on %s, set by %s at %s (%s),", holdWords(h), h.Actor, units.Time(h.Since), h.Reason)
+			hold := fmt.Sprintf("the hold on %s that %s set at %s (%s)", holdWords(h), h.Actor, units.Time(h.Since), h.Reason)
 			if wholeTenants(f) && (len(f.Lanes) == 0 || slices.Contains(f.Lanes, h.Lane)) {
 				d.Standing = append(d.Standing, h)
-				d.warn("Does a standing hold end?", answer+" ends. Items that it catches before you confirm are sent too.")
+				d.warn("Does a standing hold end?", "Yes: "+hold+". Items that it catches before you confirm are sent too.")
 			} else if d.touches(h) {
-				d.warn("Does a standing hold end?", answer+" stays: to end it, select only the tenant.")
+				d.warn("Does a standing hold end?", "No: "+hold+" stays. To end it, select only the tenant.")
 			}
 		}
 		return err

@@ -63,7 +63,9 @@ var requeueCounted = []string{"requeue", "--state", "quarantined", "--reason-cod
 // requeue requeues the held rows. Its preview must find their cause gone.
 func (d countingDay) requeue() {
 	d.t.Helper()
-	preview := d.run(requeueCounted...).wants(exitOK, "Is the cause gone?  Yes").stdout
+	shown := d.run(requeueCounted...).wants(exitOK)
+	preview := shown.stdout
+	shown.inOneLine().wants(exitOK, "Is the cause gone? Yes")
 	token := regexp.MustCompile(`--token (\S+)`).FindStringSubmatch(preview)[1]
 	d.run("requeue", "--yes", "--token", token, "--reason", "as advised").wants(exitOK)
 }

@@ -47,7 +47,7 @@ func TestUsageDatedAheadIsRequeued(t *testing.T) {
 	neverSays(t, c.run("queue").wants(exitOK, requeue, when), "outside of weir", "weir abandon --state")
 	neverSays(t, c.run("show", "2").wants(exitOK, "weir requeue 2"), "outside of weir")
 	neverSays(t, c.run("show", "3").wants(exitOK, "weir abandon 3"), "weir requeue")
-	c.run("requeue", "2").wants(exitOK, "Is the cause gone?  Yes")
+	c.run("requeue", "2").inOneLine().wants(exitOK, "Is the cause gone? Yes")
 
 	for range 2 { // obeying twice bills once
 		preview := c.run(strings.Fields(requeue)[1:]...)

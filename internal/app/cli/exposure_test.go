@@ -243,8 +243,7 @@ func TestInstallingGrantsNothing(t *testing.T) {
 				check(sql)
 			}
 			h.exec(`DROP FUNCTION weir.trim_usage; DROP VIEW weir.usage_hourly`)
-			_, repairs, _ := strings.Cut(h.owner.run("migrate", "up").stdout, "owner:\n")
-			h.verbatim(repairs)
+			h.owner.run("migrate", "up").wants(exitOK)
 			h.weir(grantRoles)
 			check("the repairs")
 			h.closed(view, 3)

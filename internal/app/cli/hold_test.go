@@ -43,12 +43,12 @@ func TestStandingHold(t *testing.T) {
 	c.run("show", arg(later)).wants(exitOK, "held: disputed")
 
 	c.run("requeue", "--tenant", "acme").wants(exitFindings, "is on hold", "weir release --tenant acme", "all of these items are left out")
-	c.run("release", arg(unseen)).wants(exitOK, "stays: to end it")
+	c.run("release", arg(unseen)).wants(exitOK, "stays. To end it")
 	c.confirm("this one is right", "release", arg(unseen)).wants(exitOK, "1 item moved")
 	are(machine.Quarantined, enqueue("acme", "stripe"))
 
 	// The release waits for a producer whose item the hold has caught, and stops no other.
-	shown = c.run("release", "--tenant", "acme").wants(exitOK, "(disputed), ends", "Would release 2 items, and end the standing hold")
+	shown = c.run("release", "--tenant", "acme").wants(exitOK, "Yes: the hold on", "(disputed).", "Would release 2 items, and end the standing hold")
 	producer, err := db.Pool().Begin(t.Context())
 	must(err)
 	var open int64

@@ -135,7 +135,7 @@ func TestDeadlineOfAnOutboxItemIsThatOfItsCustomer(t *testing.T) {
 		}
 	}
 	s.run("status").wants(exitOK, "1 item is quarantined")
-	s.run("requeue", "1").wants(exitOK, "Will it be billed?  Yes", "The first invoice closes at "+closes.Format("2006-01-02T15:04"))
+	s.run("requeue", "1").inOneLine().wants(exitOK, "Will it be billed? Yes", "The first invoice closes at "+closes.Format("2006-01-02T15:04"))
 }
 
 func TestExplainSaysThatTheSubscriptionHasEnded(t *testing.T) {
