@@ -17,8 +17,8 @@
 // subscriptions, the application's own outbox tables and raw usage into items; a Relay logs a warning if nobody reads
 // such a source. Likewise, only weir run compares what was sent with the provider's sums and invoices, serves metrics,
 // records rates for the console, and removes old items. Without weir run, schedule weir gc --include-accepted, which
-// previews, and the command that it prints. To have all of that with
-// an exporter of your own, call [github.com/weir-relay/weir.Main].
+// previews, and the command that it prints. To have all of that with an exporter of your own, call
+// [github.com/weir-relay/weir.Main].
 //
 // A claim leases an item to one relay. It is identified by the item's id and its lease_token, which is a fencing token.
 // The tables are authoritative for everything. In memory a relay only has ids that may be due, and losing them is
