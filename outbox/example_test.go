@@ -41,12 +41,12 @@ func ExampleEnqueue() {
 	// The request's own time, which is the same in a retry.
 	receivedAt := time.Date(2026, time.March, 1, 14, 0, 0, 0, time.UTC)
 	err = pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error { // it rolls back after an error
-		if _, err := tx.Exec(ctx, `INSERT INTO requests (id) VALUES ($1)`, "req_7"); err != nil {
+		if _, err := tx.Exec(ctx, `INSERT INTO requests (id) VALUES ($1) ON CONFLICT DO NOTHING`, "7f3a"); err != nil {
 			return err
 		}
 		_, err := outbox.Enqueue(ctx, tx, outbox.Item{
-			TenantKey: "t_northwind", SubjectRef: "usage:request:req_7", Mode: "live",
-			Payload: map[string]any{"customer": "cus_Q1", "meter": "api_requests", "value": "1", "timestamp": receivedAt},
+			TenantKey: "acme", SubjectRef: "request:7f3a", Mode: "test",
+			Payload: map[string]any{"customer": "cus_Q1", "meter": "tokens", "value": "1734", "timestamp": receivedAt},
 		})
 		return err
 	})
@@ -63,8 +63,8 @@ func ExampleEnqueue() {
 	fmt.Println("request:", request)
 	fmt.Println("item:", item, value, state)
 	// Output:
-	// request: req_7
-	// item: usage:request:req_7 1 pending
+	// request: 7f3a
+	// item: request:7f3a 1734 pending
 }
 
 // tenRequestsSQL enqueues the usage of an hour.
