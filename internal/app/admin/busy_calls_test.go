@@ -1,12 +1,13 @@
 package admin
 
 import (
-	"strings"
+	"regexp"
 	"testing"
 	"time"
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/machine"
 )
@@ -14,6 +15,7 @@ import (
 // A higher concurrency is advised only if the lane's own calls are all that holds it back.
 func TestAdviceOnBusyCalls(t *testing.T) {
 	now := time.Unix(1e9, 0)
+	advised := regexp.MustCompile(`lanes\.hooks\.webhook\.concurrency\D*(\d*)`)
 	type report = monitor.LaneReport
 	for name, c := range map[string]struct {
 		change func(*Lane, *report)
@@ -46,10 +48,11 @@ func TestAdviceOnBusyCalls(t *testing.T) {
 		f.add(l)
 		value := ""
 		if l.Delay != nil {
-			_, rest, _ := strings.Cut(l.Delay.Fix, "set `lanes.hooks.webhook.concurrency` to ")
-			value, _, _ = strings.Cut(rest, ".")
+			if m := advised.FindStringSubmatch(l.Delay.Fix); m != nil {
+				value = m[1]
+			}
 		}
-		if needs := l.Color() != ""; value != c.value || needs != c.needs {
+		if needs := l.Color() != ""; value != c.value || needs != c.needs || value != "" && !l.Delay.Is(delivery.Behind) {
 			t.Errorf("%s: got %+v", name, l.Delay)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-relay/weir/checkpoint"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/machine"
 )
@@ -42,9 +43,9 @@ func TestAdviceOnABusyCustomer(t *testing.T) {
 		f := &Flow{Now: now, Checkpoint: &checkpoint.Checkpoint{}, Slot: &Slot{}}
 		f.Slot.Active = true
 		f.add(l)
-		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "take Stripe's stream")
+		advised := l.Delay != nil && strings.Contains(l.Delay.Fix, "stream")
 		needs := l.Color() != ""
-		if advised != c.advised || needs != c.needs {
+		if advised != c.advised || needs != c.needs || advised && !l.Delay.Is(delivery.Behind) {
 			t.Errorf("%s: got %+v", name, l.Delay)
 		}
 	}

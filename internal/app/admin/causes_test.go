@@ -9,7 +9,9 @@ import (
 	"github.com/weir-relay/weir/internal/app/config"
 	"github.com/weir-relay/weir/internal/app/destinations"
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 	"github.com/weir-relay/weir/machine"
 	"github.com/weir-relay/weir/relay"
@@ -52,14 +54,15 @@ func TestCauseOfAPause(t *testing.T) {
 	for _, tt := range []struct {
 		paused, cause string
 		since         *time.Time
-		want          string
+		severity      problem.Severity // "" if there is no problem
+		fix           string
 	}{
-		{schedule.Unauthorized, "access_refused: exchange 'd'", &now, "Give the lane's user access at the destination"},
-		{schedule.Unauthorized, "queue_forbidden: AccessDenied", nil, "Allow sqs:SendMessage"},
-		{schedule.RateLimited, "full: maximum bytes exceeded", &now, "Make room"},
-		{schedule.Unreachable, "blocked: see its alarms", &now, "Make room"},
-		{schedule.Unreachable, "unreachable: connection refused", &now, "No action needed"},
-		{schedule.RateLimited, "full: maximum bytes exceeded", nil, ""},
+		{schedule.Unauthorized, "access_refused: exchange 'd'", &now, problem.Page, "user access"},
+		{schedule.Unauthorized, "queue_forbidden: AccessDenied", nil, problem.Page, "sqs:SendMessage"},
+		{schedule.RateLimited, "full: maximum bytes exceeded", &now, problem.Page, mendRoom},
+		{schedule.Unreachable, "blocked: see its alarms", &now, problem.Page, mendRoom},
+		{schedule.Unreachable, "unreachable: connection refused", &now, problem.Note, ""},
+		{schedule.RateLimited, "full: maximum bytes exceeded", nil, "", ""},
 	} {
 		pause := &relay.Pause{Since: now, Causes: []relay.FailedCall{{Cause: "timeout"}}, Latest: []relay.FailedCall{{Cause: tt.cause}}}
 		f, l := &Flow{Now: now}, &Lane{Lane: "q", Since: tt.since}
@@ -67,9 +70,12 @@ func TestCauseOfAPause(t *testing.T) {
 		l.Settings = home.Lane{Type: "rabbitmq"}
 		f.add(l)
 		switch got := standstills(f); {
-		case tt.want == "" && len(got) == 0:
-		case tt.want == "", len(got) != 1, !strings.Contains(got[0].Text, tt.cause), !strings.Contains(got[0].Text+got[0].More(), tt.want):
-			t.Errorf("%s: got %+v, want %q", tt.cause, got, tt.want)
+		case tt.severity == "" && len(got) == 0:
+		case len(got) != 1, !got[0].Is(delivery.CantSend), got[0].Severity != tt.severity, got[0].Lane != "q":
+			t.Errorf("%s: got %+v, want the severity %q", tt.cause, got, tt.severity)
+		case !strings.Contains(got[0].Text, tt.cause), !strings.Contains(got[0].Fix, tt.fix),
+			strings.HasPrefix(got[0].Text, HarmlessPause) == got[0].Needy():
+			t.Errorf("%s: got %+v, want that cause and the advice %q", tt.cause, got, tt.fix)
 		}
 	}
 }
@@ -78,10 +84,10 @@ func TestCauseOfAPause(t *testing.T) {
 func TestFailingDestinationIsNamedByItsAnswer(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for _, tt := range []struct{ laneType, cause, standstill, fix string }{
-		{"webhook", "http_500: no such order", "can't send: HTTP 500", "look for the error in the log of that server"},
-		{"stripe", "api_error: HTTP 503 req_1: try again", "can't send: HTTP 503", "look at the status page of Stripe"},
-		{"webhook", "timeout: no answer in 10s", "can't send: timeout", "whether the relays' hosts reach the lane's URL"},
-		{"webhook", "unreachable: connection refused", "can't send: unreachable", "whether the relays' hosts reach the lane's URL"},
+		{"webhook", "http_500: no such order", "can't send: HTTP 500", " log "},
+		{"stripe", "api_error: HTTP 503 req_1: try again", "can't send: HTTP 503", "status page of Stripe"},
+		{"webhook", "timeout: no answer in 10s", "can't send: timeout", " reach "},
+		{"webhook", "unreachable: connection refused", "can't send: unreachable", " reach "},
 	} {
 		since := now.Add(-6 * time.Minute)
 		pause := &relay.Pause{Since: since, Latest: []relay.FailedCall{{Cause: tt.cause}}}

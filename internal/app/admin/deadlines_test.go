@@ -83,7 +83,7 @@ func TestPauseIsJudgedByItsDeadline(t *testing.T) {
 		severity         problem.Severity
 	}{
 		"brief, far from the invoice": {12 * time.Second, month, "paused.operator", "only if", problem.Warning},
-		"brief, near the invoice":     {12 * time.Second, 20 * time.Minute, "paused.deadline", "closes in 20m", problem.Warning},
+		"brief, near the invoice":     {12 * time.Second, 20 * time.Minute, "paused.deadline", " 20m", problem.Warning},
 		"long, far from the invoice":  {6 * time.Minute, month, "paused.deadline", "only if", problem.Page},
 	} {
 		needs := overviewOf(func(s *situation) {

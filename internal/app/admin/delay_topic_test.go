@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/internal/app/monitor"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/schedule"
 )
 
@@ -19,8 +20,9 @@ func TestForbiddenTopicNeedsAPerson(t *testing.T) {
 	l := &Lane{Lane: "eu", Since: &since}
 	l.join(&monitor.Relay{Report: &monitor.Report{Lanes: map[string]monitor.LaneReport{"eu": report}}})
 	f.add(l)
-	title := (&Overview{Flow: f, Needs: standstills(f)}).Needed()
-	if title == "Nothing needs you." || !strings.Contains(l.Delay.Text, "to.read") || !strings.HasPrefix(l.Delay.Fix, mendAllow) {
-		t.Errorf("got %q, and %+v", title, l.Delay)
+	got := (&Overview{Flow: f, Needs: standstills(f)}).Needy()
+	if len(got) != 1 || !got[0].Is(delivery.Failing) || got[0].Lane != "eu" ||
+		!strings.Contains(got[0].Text, "to.read") || !strings.HasPrefix(got[0].Fix, mendAllow) {
+		t.Errorf("got %+v of the delay %+v", got, l.Delay)
 	}
 }

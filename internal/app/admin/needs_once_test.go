@@ -28,7 +28,8 @@ func codesOfNeeds(problems []problem.Case) (codes []string) {
 func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	s := &monitor.Safety{}
-	for i, meter := range []string{"calls", "images", "tokens"} {
+	meters := []string{"calls", "images", "tokens"}
+	for i, meter := range meters {
 		for _, reason := range []string{"no_customer", "unknown_meter"} {
 			h := count.HeldUsage{Meter: meter, Reason: reason, Tenant: "acme", Amount: "5", Since: now}
 			h.Closes = now.Add(time.Duration(9-i) * time.Hour)
@@ -41,7 +42,8 @@ func TestHeldUsageIsOneProblemForEachCause(t *testing.T) {
 		t.Fatalf("the problems are %v", got)
 	}
 	for _, p := range found {
-		if !strings.Contains(p.Text, "5 `calls`, 5 `images` and 5 `tokens`") || p.By.Sub(now) != 7*time.Hour || !p.Fails() {
+		lacks := func(meter string) bool { return !strings.Contains(p.Text, " 5 `"+meter+"`") }
+		if slices.ContainsFunc(meters, lacks) || p.Tenant != "acme" || p.By.Sub(now) != 7*time.Hour || !p.Fails() {
 			t.Errorf("got %+v", p)
 		}
 	}

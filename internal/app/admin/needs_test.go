@@ -10,6 +10,7 @@ import (
 	"github.com/weir-relay/weir/internal/app/monitor"
 	"github.com/weir-relay/weir/internal/billing/count"
 	"github.com/weir-relay/weir/internal/billing/count/store"
+	"github.com/weir-relay/weir/internal/delivery"
 	"github.com/weir-relay/weir/internal/delivery/home"
 	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/relay"
@@ -64,13 +65,18 @@ func TestOnlyLastingTroublesFail(t *testing.T) {
 
 // The problems of a slot show although no relay runs.
 func TestSlotAtRisk(t *testing.T) {
-	for want, slot := range map[string]Slot{
-		"keeps 5.0 GiB of WAL": {RetainedBytes: 5 << 30},
-		"about to invalidate":  {WALStatus: "unreserved"},
-		"has invalidated":      {WALStatus: "lost", Lost: true},
+	for _, c := range []struct {
+		slot     Slot
+		severity problem.Severity
+		says     string
+	}{
+		{Slot{RetainedBytes: 5 << 30}, problem.Page, "5.0 GiB"},
+		{Slot{WALStatus: "unreserved"}, problem.Ticket, "about to"},
+		{Slot{WALStatus: "lost", Lost: true}, problem.Ticket, "invalidated"},
 	} {
-		if got := needsOf(&Flow{Slot: &slot}, &monitor.Safety{}, &Waiting{}, nil); len(got) != 2 || !strings.Contains(got[0].Text, want) || !got[0].Fails() {
-			t.Errorf("want a failure with %q, got %+v", want, got)
+		got := needsOf(&Flow{Slot: &c.slot}, &monitor.Safety{}, &Waiting{}, nil)
+		if len(got) != 2 || !got[0].Is(delivery.SlotAtRisk) || got[0].Severity != c.severity || !strings.Contains(got[0].Text, c.says) {
+			t.Errorf("want a %s with %q, got %+v", c.severity, c.says, got)
 		}
 	}
 	if got := slotAtRisk(&Flow{Slot: &Slot{RetainedBytes: mostRetained}}); got != nil {

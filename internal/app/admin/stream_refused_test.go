@@ -4,16 +4,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-relay/weir/internal/delivery"
 )
 
 func TestStatusSaysWhichRouteAnItemWaitsFor(t *testing.T) {
-	for streamed, want := range map[bool]string{false: "wait for single calls", true: "must be repeated there"} {
+	for streamed, want := range map[bool]string{false: "single calls", true: "repeated"} {
 		o := overviewOf(func(s *situation) {
 			s.lane.Since = s.ago(7 * time.Minute)
 			s.lane.Streamed = streamed
 			s.sends.StreamFailure = "unauthorized: HTTP 403"
 		})
-		if len(o.Needs) == 0 || !strings.Contains(o.Needs[0].Fix, want) {
+		if len(o.Needs) == 0 || !o.Needs[0].Is(delivery.Behind) || !strings.Contains(o.Needs[0].Fix, want) {
 			t.Errorf("want %q, got %+v", want, o.Needs)
 		}
 	}

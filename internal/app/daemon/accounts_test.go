@@ -45,7 +45,8 @@ func TestStripeLaneReports(t *testing.T) {
 	if n := strings.Count(said.String(), "there are none"); n != 1 {
 		t.Errorf("said %d times:\n%s", n, &said)
 	}
-	if got := billed.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "there are none") {
+	if got := billed.problems(); len(got) != 1 || got[0].Code != found[0].Code || got[0].Lane != "stripe" ||
+		!strings.Contains(got[0].Text, found[0].Text) {
 		t.Errorf("want the issue in the relay's report, got %+v", got)
 	}
 	const want = `

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-relay/weir/exporter"
+	"github.com/weir-relay/weir/internal/delivery/accounts"
 	"github.com/weir-relay/weir/internal/delivery/job"
 	"github.com/weir-relay/weir/relay"
 )
@@ -41,7 +42,8 @@ func TestBrokersAreWatched(t *testing.T) {
 		var watching sync.WaitGroup
 		watching.Go(func() { job.Run(ctx, slog.Default(), all.jobs()...) })
 		synctest.Wait()
-		if got := all.problems(); len(got) != 1 || !strings.Contains(got[0].Text, "`events` has found an error: compacted") {
+		if got := all.problems(); len(got) != 1 || !got[0].Is(accounts.Broker) || got[0].Lane != "events" ||
+			!strings.Contains(got[0].Text, "compacted") {
 			t.Errorf("at the start: got %+v", got)
 		}
 		<-time.After(90 * time.Minute)

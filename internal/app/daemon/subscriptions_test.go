@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-relay/weir/internal/base/metric"
 	"github.com/weir-relay/weir/internal/delivery/outboxtable"
+	"github.com/weir-relay/weir/internal/delivery/subscription"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 	"github.com/weir-relay/weir/internal/lab/relaytest"
 )
@@ -46,7 +47,8 @@ INSERT INTO public.t VALUES (1)`)
 	if want := (map[string]float64{"failing good": 0, "failing lost": 1, "failing unknown": 1, "held_rows good": 1, "held_rows lost": 0}); err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if own := s.problems(); len(own) != 1 || !own[0].Pages() || !strings.Contains(own[0].Text, "unknown") {
+	if own := s.problems(); len(own) != 1 || !own[0].Is(subscription.Failing) || !own[0].Pages() ||
+		!strings.Contains(own[0].Text, "unknown") {
 		t.Errorf("want a page for the subscription that no inspection can find, got %v", own)
 	}
 	for _, name := range []string{"good", "lost", "unknown"} {

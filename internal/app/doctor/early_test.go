@@ -60,21 +60,21 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	}
 	busy(1, 1)
 	finds(map[Level][]string{
-		OK: {`meter tokens, with "every: 1s", made 36,000 items in the last 10h`, "about 2.6 million events a month"},
+		OK: {"tokens", `"every: 1s"`, " 36,000 items", " 10h", " 2.6 million events a month"},
 	})
 	busy(2, 45)
 	finds(map[Level][]string{
-		OK:   {`With "every: 30s", Stripe's`},
-		Note: {"million events a month", "Stripe's fee includes 100 million", "#send-usage-within-a-second"},
-		Warn: {"set lanes.stripe.keep", "usage.meters.METER.every"},
+		OK:   {`"every: 30s"`, "Stripe"},
+		Note: {"million events a month", "Stripe", " 100 million", "#send-usage-within-a-second"},
+		Warn: {"lanes.stripe.keep", "usage.meters.METER.every"},
 	})
 
 	// 3.9 million items a day take 900 bytes for three days, and are packed for 33.
 	lane = "lanes: {stripe: {keep: 36d}}\n"
 	finds(map[Level][]string{
-		OK:   {"its items level off at about 26."},
+		OK:   {"level off", " 26."},
 		Note: nil,
-		Warn: {"The identities (unique keys)"},
+		Warn: {"unique keys"},
 	})
 
 	db.Exec(t, `DELETE FROM weir.windows WHERE tenant_key <> '1'`)
@@ -82,6 +82,6 @@ SELECT 'usage', tenant, 'tokens', at, '{}', at + interval '1 hour', 'sum', 1, 1,
 	env = nil
 	finds(map[Level][]string{
 		OK:   nil,
-		Note: {"2.6 million events a month. Metronome charges for each event: ask Metronome"},
+		Note: {" 2.6 million events a month", "each event", "ask Metronome"},
 	})
 }

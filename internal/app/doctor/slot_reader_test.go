@@ -66,7 +66,8 @@ func TestDoctorNamesTheAbsentStandby(t *testing.T) {
 		}
 		pgtest.Eventually(t, time.Minute, func() bool {
 			found := look()
-			return len(found) == 1 && found[0].Level == Warn && strings.Contains(found[0].What, "names standby_2,")
+			return len(found) == 1 && found[0].Level == Warn && found[0].Code == "setup.standby" &&
+				strings.Contains(found[0].What, " standby_2")
 		})
 	}
 }

@@ -1,7 +1,7 @@
 package doctor
 
 import (
-	"strings"
+	"regexp"
 	"testing"
 	"time"
 
@@ -13,6 +13,7 @@ import (
 func TestDoctorAdvisesALongerTimeout(t *testing.T) {
 	db := pgtest.Migrated(t)
 	pool := pgtest.Open(t, db.URL(), nil)
+	longer := regexp.MustCompile(`timeout\D*1m\b`)
 	const attempts = `
 INSERT INTO weir.attempts (item_id, lease_token, claimed_at, number, seconds, may_have_arrived, outcome, exporter, relay, code)
 SELECT id, 1, now(), 1, $2::real, true, $3, 'hook', 'r', $4 FROM generate_series(1, $1::int) id`
@@ -32,7 +33,8 @@ SELECT id, 1, now(), 1, $2::real, true, $3, 'hook', 'r', $4 FROM generate_series
 		db.Exec(t, attempts, tt.accepted, tt.seconds, "accepted", "")
 		d := &Doctor{Config: &config.Config{}, db: pool, migrated: true}
 		d.timeouts(t.Context(), "hook", exporter.Limits{Initial: 3, Timeout: 15 * time.Second})
-		if (len(d.findings) > 0) != tt.advises || tt.advises && !strings.Contains(d.findings[0].Fix, "timeout to 1m,") {
+		if f := d.findings; (len(f) > 0) != tt.advises ||
+			tt.advises && (f[0].Code != "setup.lane" || f[0].Level != Warn || !longer.MatchString(f[0].Fix)) {
 			t.Errorf("%s: %+v", name, d.findings)
 		}
 	}

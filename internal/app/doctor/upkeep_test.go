@@ -32,7 +32,7 @@ func TestDoctorFindsWhatHoldsVacuumBack(t *testing.T) {
 				t.Errorf("got %+v", f)
 			}
 			if strings.Contains(f.What, fmt.Sprintf("process %d ", pid)) {
-				warned = f.Level == Warn && strings.Contains(f.What, "holds back vacuum") && f.Fix != ""
+				warned = f.Level == Warn && f.Code == "setup.transactions" && f.Fix != ""
 			}
 		}
 		return warned

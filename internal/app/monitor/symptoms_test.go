@@ -22,23 +22,24 @@ func TestSymptomsLastAndFade(t *testing.T) {
 	recreated := func(reason string) func(*relay.Status) {
 		return func(s *relay.Status) { s.Stream.Recreations = map[string]int64{reason: 1} }
 	}
-	for _, c := range []struct {
-		want         string // "": nothing is reported
+	for i, c := range []struct {
+		kind         *problem.Kind // nil: nothing is reported
+		lane, reason string
 		severity     problem.Severity
 		after, fades time.Duration
 		set          func(*relay.Status)
 	}{
-		{"makes no progress in lane `stripe`", problem.Page, 10 * time.Second, 0, stuck},
-		{"", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
-		{"", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
-		{"came too late", problem.Warning, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
-		{"new replication slot (slot_lost)", problem.Ticket, 0, 20 * time.Minute, recreated(replication.ReasonLost)},
-		{"new replication slot (slot_missing)", problem.Warning, 0, 4 * time.Minute, recreated(replication.ReasonMissing)},
-		{"for over five minutes", problem.Ticket, 5 * time.Minute, 0, func(s *relay.Status) { s.Stream.Mode = replication.Creating }},
-		{"new replication slot (other_timeline)", problem.Note, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
-		{"doesn't read the WAL: too much", problem.Warning, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
-		{"hasn't saved its WAL position", problem.Ticket, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
-		{"", problem.Note, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
+		{delivery.Stalled, "stripe", "", problem.Page, 10 * time.Second, 0, stuck},
+		{nil, "", "", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Troubles = []relay.Trouble{{Step: relay.StepLook}} }},
+		{nil, "", "", problem.Note, 0, 0, func(s *relay.Status) { stuck(s); s.Lanes[0].Paused = "unreachable" }},
+		{delivery.StaleOutcomes, "stripe", "", problem.Warning, 0, 4 * time.Minute, func(s *relay.Status) { s.Lanes[0].Activity.Stale = 3 }},
+		{problem.SlotRecreated, "", "slot_lost", problem.Ticket, 0, 20 * time.Minute, recreated(replication.ReasonLost)},
+		{problem.SlotRecreated, "", "slot_missing", problem.Warning, 0, 4 * time.Minute, recreated(replication.ReasonMissing)},
+		{delivery.Polling, "", "", problem.Ticket, 5 * time.Minute, 0, func(s *relay.Status) { s.Stream.Mode = replication.Creating }},
+		{problem.SlotRecreated, "", "other_timeline", problem.Note, 0, 4 * time.Minute, recreated(replication.ReasonTimeline)},
+		{problem.SlotGivenUp, "", "too much", problem.Warning, 10 * time.Second, 0, func(s *relay.Status) { s.Stream.Mode, s.Stream.Reason = replication.Stopped, "too much" }},
+		{delivery.SlotUnsaved, "", "", problem.Ticket, 10 * time.Second, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 33 << 20} }},
+		{nil, "", "", problem.Note, 0, 0, func(s *relay.Status) { s.Checkpoint = &checkpoint.Checkpoint{LSN: 16 << 20} }},
 	} {
 		r, began := &Recorder{DB: relaytest.Pool(t, db), Redact: strings.Clone}, time.Unix(1e9, 0)
 		at := func(d time.Duration, set func(*relay.Status)) *sample {
@@ -46,16 +47,22 @@ func TestSymptomsLastAndFade(t *testing.T) {
 			set(&s.Status)
 			return s
 		}
+		wanted := func(p problem.Case) bool {
+			return p.Is(c.kind) && p.Severity == c.severity && p.Lane == c.lane && strings.Contains(p.Text, c.reason)
+		}
+		var told string
 		check := func(s *sample, reported bool) {
 			t.Helper()
 			r.take(s)
-			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || got[0].Severity != c.severity || !strings.Contains(got[0].Text, c.want)) {
-				t.Errorf("%q after %v: want it reported: %t, got %+v", c.want, s.at.Sub(began), reported, got)
+			if got := r.report.Problems; reported != (len(got) > 0) || reported && (len(got) > 1 || !wanted(got[0])) {
+				t.Errorf("case %d after %v: want it reported: %t, got %+v", i, s.at.Sub(began), reported, got)
+			} else if reported {
+				told = got[0].Text
 			}
 		}
 		r.begin(at(0, c.set))
-		check(at(0, c.set), c.want != "" && c.after == 0)
-		check(at(max(c.after, c.fades, time.Minute), c.set), c.want != "")
+		check(at(0, c.set), c.kind != nil && c.after == 0)
+		check(at(max(c.after, c.fades, time.Minute), c.set), c.kind != nil)
 		if c.fades > 0 { // the count stays
 			check(at(c.fades+time.Second, c.set), false)
 		} else {
@@ -66,9 +73,9 @@ func TestSymptomsLastAndFade(t *testing.T) {
 			t.Fatal(err)
 		}
 		var events int
-		err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.events WHERE strpos(text, $1) > 0`, c.want).Scan(&events)
-		if c.want != "" && events != 1 || err != nil {
-			t.Errorf("%q: want one event, got %d, %v", c.want, events, err)
+		err := db.Pool().QueryRow(t.Context(), `SELECT count(*) FROM weir.events WHERE strpos(text, $1) > 0`, told).Scan(&events)
+		if c.kind != nil && events != 1 || err != nil {
+			t.Errorf("%q: want one event, got %d, %v", told, events, err)
 		}
 	}
 }

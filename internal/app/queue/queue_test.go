@@ -4,7 +4,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/weir-relay/weir/exporter"
@@ -67,7 +66,8 @@ func TestInspectionFindsCustomersOfNoLane(t *testing.T) {
 	if f := after(`INSERT INTO weir.customers VALUES ('a', 'hooks', 'A'), ('b', 'stripe', 'B'), ('b', 'billing', 'B')`); len(f) != 0 {
 		t.Errorf("got %+v", f)
 	}
-	if f := after(`INSERT INTO weir.customers (tenant_key, customer) VALUES ('c', 'C')`); len(f) != 1 || !f[0].Fails() || !strings.Contains(f[0].Text, `"c"`) {
+	if f := after(`INSERT INTO weir.customers (tenant_key, customer) VALUES ('c', 'C')`); len(f) != 1 || f[0].Code != "usage.unknown_lane" ||
+		!f[0].Fails() || f[0].Tenant != "c" {
 		t.Errorf("got %+v", f)
 	}
 }

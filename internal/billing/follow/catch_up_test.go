@@ -36,7 +36,8 @@ func TestSavedRowThatHoldsBackACatchUpIsNamed(t *testing.T) {
 	a.follow(sinceLongAgo)
 
 	problems, err := a.settings.HeldBack(t.Context(), a.relay)
-	if err != nil || len(problems) != 2 || !strings.Contains(problems[0].Text, "`jobs:7`") {
+	if err != nil || len(problems) != 2 || !problems[0].Is(Unrecorded) || !problems[1].Is(Unreadable) ||
+		!strings.Contains(problems[0].Text, "`jobs:7`") {
 		t.Fatalf("got %+v, %v", problems, err)
 	}
 	a.exec(`UPDATE jobs SET n = 10 WHERE id = 7`)
@@ -50,7 +51,8 @@ func TestExistingRowThatFailsACatchUpIsNamed(t *testing.T) {
 	query := a.refuses(sinceLongAgo, "SELECT * FROM")
 	a.is(`SELECT id::text FROM (`+query+`) shown`, "170")
 	problems, err := a.settings.Problems(t.Context(), a.relay)
-	if err != nil || len(problems) != 1 || !problems[0].Fails() || !strings.Contains(problems[0].Text, query) {
+	if err != nil || len(problems) != 1 || !problems[0].Is(Unrecorded) || !problems[0].Fails() ||
+		!strings.Contains(problems[0].Text, query) {
 		t.Fatalf("got %+v, %v, want a failure that names the row", problems, err)
 	}
 	a.exec(`SET LOCAL weir.moving = on; UPDATE jobs SET n = 100 WHERE id = 170`)

@@ -147,7 +147,7 @@ func TestReinsertedDecidesTheBill(t *testing.T) {
 					a.follow(entry)
 					a.perform(h.steps, c.watched)
 					a.bills(h.replaces + "!reinserted")
-					a.advises("`reinserted: adds`, which bills this amount")
+					a.advises(reinsertedRows, "`reinserted: adds`")
 				}
 				a.follow("reinserted: " + c.choice + ", " + entry)
 				if c.first {

@@ -5,24 +5,37 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-relay/weir/internal/delivery/problem"
 	"github.com/weir-relay/weir/internal/lab/pgtest"
 )
 
-// advises checks the texts and fixes of all problems. A text with ! before it must be absent.
-func (a *app) advises(texts ...string) {
+// The advice on missed rows, by what weir takes for their cause.
+var (
+	billDifference = reasons[missedRows.Code].general.advice
+	refundExcess   = reasons[missedRows.Code].causes["earlier_unit"].advice
+)
+
+// valueSetting is named by the advice that doubts the unit.
+const valueSetting = "usage.tables.jobs.meters.sum.value"
+
+// advises checks that the fix of a kind of problem has some texts. One with ! before it must be absent from all problems.
+func (a *app) advises(kind *problem.Kind, texts ...string) {
 	a.Helper()
 	waiting, err := a.settings.Problems(a.Context(), a.owner)
 	a.must(err)
 	found, err := ComparisonProblems(a.Context(), a.owner, DefaultComparison())
 	a.must(err)
-	var said string
+	var said, fix string
 	for _, p := range slices.Concat(waiting, found) {
 		said += p.Text + " → " + p.Fix + "\n"
+		if p.Is(kind) {
+			fix += p.Fix + "\n"
+		}
 	}
 	for _, text := range texts {
 		text, absent := strings.CutPrefix(text, "!")
-		if strings.Contains(said, text) == absent {
-			a.Fatalf("%q should be absent: %v, in\n%s", text, absent, said)
+		if absent && strings.Contains(said, text) || !absent && !strings.Contains(fix, text) {
+			a.Fatalf("%s: %q should be absent: %v, in\n%s", kind.Code, text, absent, said)
 		}
 	}
 }
@@ -36,18 +49,18 @@ func TestColumnChangesItsUnitBeforeTheSettings(t *testing.T) {
 	a.exec(`INSERT INTO jobs (id, n) VALUES (5, 300)`)
 	a.compare()
 	a.bills("a 11 !missed")
-	a.advises("Check the settings first, since 5 of 5", "!Bill the difference")
+	a.advises(missedRows, valueSetting, " 5 of 5 ", "!"+billDifference)
 	a.exec(`INSERT INTO jobs (id, n) VALUES (6, 450)`)
 	a.compare()
 	a.bills("a 15 !missed")
 
 	a.exec(`INSERT INTO jobs (id, n) VALUES (7, 500)`)
 	a.follow(`tenant: account, at: at, where: ok, meters: {sum: {value: n / 100}}`)
-	a.advises("the settings have changed since", "!Bill the difference")
+	a.advises(missedRows, "`weir usage audit --compare`", "!"+billDifference)
 	a.compare()
 	a.compare()
 	a.bills("a 515 !missed")
-	a.advises("refunds the excess", "!Check the settings")
+	a.advises(missedRows, refundExcess, "!"+valueSetting)
 	a.decide("missed", true)
 	a.compare()
 	a.bills("a 20")
@@ -74,7 +87,7 @@ func TestOrdinaryDifferencesBlameNoUnit(t *testing.T) {
 	a.exec(`INSERT INTO jobs (id, n) SELECT id, 10 FROM generate_series(1, 20) id`)
 	a.unseen(`UPDATE jobs SET n = 13 WHERE id <= 4`)
 	a.compare()
-	a.advises("Bill the difference", "!Check the settings")
+	a.advises(missedRows, billDifference, "!"+valueSetting)
 	a.decide("missed", true)
 	a.follow(`tenant: account, at: at, where: ok, meters: {sum: {value: n * 2}}`) // a new price
 	a.compare()

@@ -117,7 +117,7 @@ func TestRowsOfFreeTenantsAreNoDifference(t *testing.T) {
 	exampleIs := func(want string) {
 		t.Helper()
 		problems, err := a.settings.Problems(t.Context(), a.relay)
-		if err != nil || len(problems) != 1 || !strings.Contains(problems[0].Text, want) {
+		if err != nil || len(problems) != 1 || !problems[0].Is(loadedRows) || !strings.Contains(problems[0].Text, want) {
 			t.Fatalf("got %+v, %v, want the row %s", problems, err, want)
 		}
 	}

@@ -15,9 +15,15 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m) }
 
+// verdicts returns the level of each problem, with the job's own words and error. A hang has no error, and is known by
+// where its advice points.
 func verdicts(r *Runner) (all string) {
 	for _, p := range r.Problems() {
-		all += p.Verdict() + " " + p.Text
+		failure, cause, _ := strings.Cut(p.Text, ": ")
+		if strings.Contains(p.Fix, "pg_stat_activity") {
+			cause = "hangs"
+		}
+		all += p.Verdict() + " " + failure + ": " + cause
 	}
 	return all
 }
@@ -40,7 +46,7 @@ func TestOverdueJob(t *testing.T) {
 	}{
 		"fails":          {Job{Run: fails}, ",fail it: broken,fail it: broken"},
 		"has time":       {Job{Run: fails, Grace: time.Hour}, ",warn it: broken,fail it: broken"},
-		"hangs":          {Job{Run: hangs, Bills: true}, ",,fail it: a run hasn't ended for an hour"},
+		"hangs":          {Job{Run: hangs, Bills: true}, ",,fail it: hangs"},
 		"fails when due": {Job{Run: rests}, ",fail it: broken,fail it: broken"},
 		"reports itself": {Job{Run: func(ctx context.Context) error { return Reported(fails(ctx)) }, Bills: true}, ",,"},
 		"isn't ready":    {Job{Run: fails, Bills: true, Ready: func() bool { return false }}, ",,"},
