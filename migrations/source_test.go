@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	otherClip = `CREATE OR REPLACE FUNCTION weir.excerpt(value jsonb) RETURNS text LANGUAGE sql RETURN 'other';`
+	otherExcerpt = `CREATE OR REPLACE FUNCTION weir.excerpt(value jsonb) RETURNS text LANGUAGE sql RETURN 'other';`
 	// This one has other arguments, so Postgres can't replace the function.
 	otherReceive = `CREATE OR REPLACE FUNCTION weir.receive(other integer) RETURNS text LANGUAGE sql RETURN 'other';`
 )
@@ -26,7 +26,7 @@ func TestObjectsFollowTheirSource(t *testing.T) {
 		CREATE TRIGGER mine AFTER INSERT ON weir.outbox EXECUTE FUNCTION weir.mine();
 		CREATE VIEW weir.my_view AS SELECT 1`)
 	pgtest.Run(t, db.URL(), migrations.AnotherBuild("newer", map[string]string{
-		"function clip":            otherClip,
+		"function excerpt":         otherExcerpt,
 		"function receive":         otherReceive,
 		"function refuse_update":   "",
 		"trigger outbox.immutable": "",
@@ -60,7 +60,7 @@ func TestNewBuildOfAVersionNeedsAMigration(t *testing.T) {
 	db := released(t)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
 	db.Exec(t, `DROP VIEW weir.applied_source`) // as if this build had never been here
-	pgtest.Run(t, db.URL(), migrations.AnotherBuild("older", map[string]string{"function clip": otherClip}))
+	pgtest.Run(t, db.URL(), migrations.AnotherBuild("older", map[string]string{"function excerpt": otherExcerpt}))
 	if d, err := migrations.Compare(t.Context(), db.Pool()); err != nil || !d.Older() || d.Newer() {
 		t.Errorf("the newer build finds %+v, %v", d, err)
 	}
@@ -91,7 +91,7 @@ func TestUnchangedTriggersAndViewsTakeNoLock(t *testing.T) {
 	tx, err := db.Pool().Begin(t.Context())
 	succeeds(t, err)
 	defer tx.Rollback(t.Context()) //nolint:errcheck // nothing is to be kept
-	_, err = tx.Exec(t.Context(), migrations.AnotherBuild("newer", map[string]string{"function clip": otherClip}))
+	_, err = tx.Exec(t.Context(), migrations.AnotherBuild("newer", map[string]string{"function excerpt": otherExcerpt}))
 	succeeds(t, err)
 	var locked string
 	succeeds(t, tx.QueryRow(t.Context(), `
@@ -155,13 +155,13 @@ func TestUpgradeDropsNoNamesake(t *testing.T) {
 	t.Parallel()
 	db := released(t)
 	db.Exec(t, `CREATE FUNCTION weir.refuse_earlier_release(int) RETURNS int LANGUAGE sql RETURN 1;
-		CREATE FUNCTION weir.excerpt(int, int) RETURNS int LANGUAGE sql RETURN 2`)
+		CREATE FUNCTION weir.short(int, int) RETURNS int LANGUAGE sql RETURN 2`)
 	if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "42725") {
 		t.Fatalf("want a refusal, since the upgrade changes that function; got %v", err)
 	}
 	db.Exec(t, `ALTER FUNCTION weir.refuse_earlier_release(int) RENAME TO mine`)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
-	if got := one[int](t, db, `SELECT weir.mine(0) + weir.excerpt(0, 0)`); got != 3 {
+	if got := one[int](t, db, `SELECT weir.mine(0) + weir.short(0, 0)`); got != 3 {
 		t.Errorf("got %d", got)
 	}
 }

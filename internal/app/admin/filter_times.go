@@ -30,7 +30,8 @@ func instant(s string) (time.Time, error) {
 // CheckTimes returns an InputError if the filter's range of time is empty.
 func CheckTimes(f inspect.Filter) error {
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
-		return action.Inputf("since (%s) must be before until (%s)", units.Time(f.Since), units.Time(f.Until))
+		// The times keep the zones that the user gave them.
+		return action.Inputf("since (%s) must be before until (%s)", f.Since.Format(time.RFC3339), f.Until.Format(time.RFC3339))
 	}
 	return nil
 }

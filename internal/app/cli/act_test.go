@@ -57,7 +57,7 @@ func TestRecover(t *testing.T) {
 	db.Exec(t, `ALTER TABLE weir.deliveries DISABLE TRIGGER transition`)
 	db.Exec(t, `UPDATE weir.deliveries SET first_attempt_at = first_attempt_at - interval '30 hours' WHERE id = $1`, old)
 	db.Exec(t, `ALTER TABLE weir.deliveries ENABLE TRIGGER transition`)
-	c.run("recover", arg(old), "--as", "pending").wants(exitOK, "CAUTION", "the item is billed twice")
+	c.run("recover", arg(old), "--as", "pending").wants(exitOK, "CAUTION", "--as pending bills it twice")
 	c.run("recover", arg(old), "--as", "accepted").wants(exitOK, "Would recover")
 }
 

@@ -67,7 +67,7 @@ func TestOnePreviewSendsTheItemsOfAnUnknownCustomer(t *testing.T) {
 	m.run("queue").wants(exitOK, "48 items", "--customer cus_typo")
 
 	replace := m.advisedReplacement()
-	m.run(replace...).wants(exitFindings, "all of these items are left out")
+	m.run(replace...).wants(exitFindings, "none of the items can be replaced")
 	m.run("replace", "--reason-code", "meter_event_customer_not_found").wants(exitFindings, "no customer cus_typo")
 	last := len(replace) - 1
 	replace[last] = strings.Replace(replace[last], "…", "cus_right", 1)

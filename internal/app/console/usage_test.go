@@ -160,7 +160,7 @@ SELECT tenant_key, date_trunc('day', now()) + d FROM weir.customers, unnest('{-1
 INSERT INTO weir.suspects (exporter, event_id, code, detail, events, identity) SELECT 'stripe', 'evt_1', 'c', 'archived_meter', 1, identity FROM weir.outbox WHERE id = 1;
 INSERT INTO weir.reconcilers (exporter, owner, next_pass_at, reads) VALUES ('stripe', 'relay-a', now(), 7.5);
 INSERT INTO weir.awaiting (exporter, mode, meter, customer, hour, oldest, items) VALUES ('stripe', 'test', 'tokens', 'cus_slow', date_bin('1 hour', now(), '2000-01-01Z'), now(), '{1}')`)
-	p.get("/reconcile").has("item 1 archived_meter", "7 requests to Stripe left", "1 not compared yet").find(`(<path class="later")`)
+	p.get("/reconcile").has("item 1 archived_meter", "allowed 7 more", "1 not compared yet").find(`(<path class="later")`)
 	p.shows("/", "Confirmed by Stripe 100% of the accepted items", "only after its hour has ended", `unchecked items have waited up to \d`)
 
 	p.db.Exec(t, `DELETE FROM weir.windows WHERE meter = 'api/calls'`)

@@ -130,7 +130,7 @@ const (
 	carryOrWaive = "`weir invoices late` lists the amounts. To bill an amount on the next invoice, " +
 		"run `weir invoices carry %[1]s`, which first shows whether that is possible, and what it would cost now. " +
 		"To give it up, run `weir invoices write-off --waived %[1]s`. To always give up usage with this cause, set "
-	toWaive    = " to `waive`. Relays then write off any amount, on each meter that has `write_off_up_to`."
+	toWaive    = " to `waive`. Relays then write off any amount, on each meter that has a limit for write-offs."
 	byCustomer = "Decide for each customer that `weir invoices late` lists. " +
 		"For example, `weir invoices write-off --waived %[1]s` gives the usage up. To let relays decide, set "
 	toWaiveOrCarry = " to `waive` (give the usage up) or `carry` (bill it on the next invoice)." + upToAmount

@@ -89,8 +89,8 @@ func DoubledWarning(lane string, o periods.Overlap) problem.Case {
 		has = "two prices in the subscription " + o.Subscriptions[0]
 	}
 	p := Doubling.New(
-		doubledRemedy(o)+". If both prices are meant to bill the usage, run `"+dismiss+
-			"` instead. Add `--all-customers` to confirm that for all customers with these prices",
+		doubledRemedy(o)+". If instead both prices are meant to bill the usage, confirm that with this command "+
+			"(add `--all-customers` for all customers with these prices): `"+dismiss+"`",
 		"customer %s has %s for %s, so it would pay twice for the same usage%s",
 		o.Customer, has, strings.Join(o.Meters, ", "), doubledAmounts(o))
 	p.Subject = subject
