@@ -290,7 +290,7 @@ func TestResponses(t *testing.T) {
 
 // Nothing reaches Stripe, or the caller gives up.
 func TestNoResponse(t *testing.T) {
-	const never = "not sent, because weir couldn't connect"
+	const never = "never sent: no name, no route, no handshake, no time"
 	unsent := retry(unreachable, machine.Unsent, "unreachable", 0)
 	dials := func(dial func(context.Context, string, string) (net.Conn, error)) func(*Config) {
 		return func(c *Config) { c.Transport = &http.Transport{DialContext: dial} }
@@ -338,13 +338,13 @@ func TestNoResponse(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(errors.New("shutdown"))
 		o, by := exchange(ctx, t, newExporter(t, plaintext.URL, nil), newItem("x"))
-		checkOutcome(t, o, by, "weir cancelled the attempt before sending", retry(exporter.NotCalled, machine.Unsent, "cancelled", 0))
+		checkOutcome(t, o, by, "given up before sending", retry(exporter.NotCalled, machine.Unsent, "cancelled", 0))
 	})
 	t.Run("cancelled after", func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		server := newServer(t, func(_ http.ResponseWriter, r *http.Request) { cancel(errors.New("shutdown")); hang(r) })
 		o, by := exchange(ctx, t, newExporter(t, server.URL, nil), newItem("x"))
-		checkOutcome(t, o, by, "weir stopped waiting for the response", retry(exporter.NotCalled, machine.Waived, "cancelled", 0))
+		checkOutcome(t, o, by, "given up after sending", retry(exporter.NotCalled, machine.Waived, "cancelled", 0))
 	})
 	t.Run("a transport that can't tell", func(t *testing.T) {
 		e := newExporter(t, "http://stripe.invalid", func(c *Config) { c.Transport = broken{} })

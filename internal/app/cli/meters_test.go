@@ -226,7 +226,8 @@ func TestMissingMeterIsCreatedAndReconciled(t *testing.T) {
 	m.rows("level", 7)
 	m.settled("3 confirmed")
 	bills(t, m.stripe, "calls 1000, other 1, seats 1")
-	diagnose(m.cli, exitOK)
+	// Doctor shows the relay's latest report, which names the missing meters until the relay writes the next one.
+	pgtest.Eventually(t, 30*time.Second, func() bool { return m.run("doctor").code == exitOK })
 }
 
 // weir usage meters --apply uses the lane's payload keys, and leaves alone what it can't mend by creating.
