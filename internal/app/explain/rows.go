@@ -135,7 +135,7 @@ func findRows(ctx context.Context, trails []*trail, next string, hide []string) 
 	if next != "" {
 		_, err := fmt.Sscanf(next, cursorFormat, &c.trail, &c.start, &c.xact, &c.skip, &c.found, &c.kept)
 		if err != nil || c.String() != next || min(int64(c.trail), c.start, c.xact, c.skip, c.found, c.kept) < 0 || c.trail >= len(trails) || c.skip > 1<<40 {
-			return nil, fmt.Errorf("%w: --next %q isn't a position in this hour's rows. Start again without --next", ErrQuery, next)
+			return nil, fmt.Errorf("%w: %q isn't a position in this hour's rows. Start again without --next", ErrQuery, next)
 		}
 	}
 	page := &Rows{Rows: []Row{}, Counted: new(int64)}

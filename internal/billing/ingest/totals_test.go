@@ -42,7 +42,7 @@ func TestTotals(t *testing.T) {
 		{"any", periods + "&meter=level&group=a", 200, `period's total of 8"`},
 		{"any", "tenant=t&meter=level&group=b", 400, "can't group by"},
 		{"any", "tenant=t&group=c", 400, "can't group by"},
-		{"any", "tenant=t&group=b&from=2026-03-01T00:00:00Z", 200, `"warning":"usage of fine, level has no group`},
+		{"any", "tenant=t&group=b&from=2026-03-01T00:00:00Z", 200, `"warning":"some usage of fine, level has no group`},
 		{"limited", "tenant=u", 403, "may not see"},
 		{"nobody", "tenant=t", 401, "Bearer"},
 		{"any", "", 400, "tenant is missing"},

@@ -260,7 +260,7 @@ func relayGone(d *deployment) {
 func expiredKey(d *deployment) {
 	d.keyExpired.Store(true)
 	d.use()
-	d.awaitAlert("WeirPage", "page", "delayed.cant_send in the lane stripe")
+	d.awaitAlert("WeirPage", "page", "delayed.cant_send, in the lane stripe")
 	d.doctorFails("lane stripe")
 	d.write(keyName(0), newKey)
 	d.write(keyName(1), newKey)
@@ -277,7 +277,7 @@ func stripeDown(d *deployment) {
 	_, err := d.stripe.AddFault(fault.Rule{Action: fault.Action{Kind: fault.Status, Status: 503}})
 	d.must(err)
 	d.use()
-	d.awaitAlert("WeirPage", "page", "delayed.cant_send in the lane stripe")
+	d.awaitAlert("WeirPage", "page", "delayed.cant_send, in the lane stripe")
 	d.awaitNeed("delayed.cant_send")
 	d.stripe.ClearFaults()
 }

@@ -29,5 +29,5 @@ func TestRefusedTokenPages(t *testing.T) {
 	d.startPrometheus()
 
 	d.exec(owner, `INSERT INTO events (tenant) SELECT generate_series(1, 8)`)
-	d.awaitAlert("WeirPage", "page", "delayed.cant_send in the lane hooks")
+	d.awaitAlert("WeirPage", "page", "delayed.cant_send, in the lane hooks")
 }
