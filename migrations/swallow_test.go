@@ -166,7 +166,7 @@ func TestProducersSetOnlyWhatIsTheirs(t *testing.T) {
 		}
 	}
 	pg := as(t, db, producer, outbox("subject_ref = U&'usage\\200B'"))
-	if pg == nil || pg.ColumnName != "subject_ref" || !strings.Contains(pg.Message, "subject_ref holds U+200B at character 6") || pg.Hint == "" {
+	if pg == nil || pg.ColumnName != "subject_ref" || !strings.Contains(pg.Message, "subject_ref contains U+200B at character 6") || pg.Hint == "" {
 		t.Errorf("want column, character and place by name, got %+v", pg)
 	}
 }

@@ -29,7 +29,7 @@ func TestBillable(t *testing.T) {
 		{broker, with("model", ""), "<nil>"},
 		{nil, with("note", ""), `dimensions has "note"`},
 		{broker, Event{TenantKey: "acme "}, "tenant_key ends with a space"},
-		{broker, Event{TenantKey: "ac\u200bme"}, "tenant_key holds U+200B"},
+		{broker, Event{TenantKey: "ac\u200bme"}, "tenant_key contains U+200B"},
 		{nil, Event{Meter: "api calls"}, "meter is"},
 		{broker, Event{Value: "1e15"}, "value has 16 digits"},
 		{broker, Event{Value: "999999999999999.99999"}, "<nil>"},

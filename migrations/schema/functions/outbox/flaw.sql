@@ -21,7 +21,7 @@ DECLARE
         '\U0001d173-\U0001d17a\U000e0000-\U000e0fff]');
 BEGIN
     RETURN CASE
-        WHEN hidden IS NOT NULL THEN format('holds U+%s at character %s, which is invisible or looks like another character',
+        WHEN hidden IS NOT NULL THEN format('contains U+%s at character %s, which is invisible or looks like another character',
                                             lpad(upper(to_hex(ascii(hidden))), greatest(4, length(to_hex(ascii(hidden)))), '0'), strpos(value, hidden))
         WHEN value LIKE ' %' THEN 'begins with a space'
         WHEN value LIKE '% ' THEN 'ends with a space'
