@@ -155,13 +155,13 @@ func TestUpgradeDropsNoNamesake(t *testing.T) {
 	t.Parallel()
 	db := released(t)
 	db.Exec(t, `CREATE FUNCTION weir.refuse_earlier_release(int) RETURNS int LANGUAGE sql RETURN 1;
-		CREATE FUNCTION weir.short(int, int) RETURNS int LANGUAGE sql RETURN 2`)
+		CREATE FUNCTION weir.by_identity(int, int) RETURNS int LANGUAGE sql RETURN 2`)
 	if err := migrations.Up(t.Context(), db.URL()); !pgerr.Is(err, "42725") {
 		t.Fatalf("want a refusal, since the upgrade changes that function; got %v", err)
 	}
 	db.Exec(t, `ALTER FUNCTION weir.refuse_earlier_release(int) RENAME TO mine`)
 	succeeds(t, migrations.Up(t.Context(), db.URL()))
-	if got := one[int](t, db, `SELECT weir.mine(0) + weir.short(0, 0)`); got != 3 {
+	if got := one[int](t, db, `SELECT weir.mine(0) + weir.by_identity(0, 0)`); got != 3 {
 		t.Errorf("got %d", got)
 	}
 }
