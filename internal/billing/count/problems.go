@@ -88,10 +88,9 @@ var (
 // Why usage is held, with the title, the cause and the fix. Each is named after its value of weir.windows.held.
 var (
 	heldUnknownMeter = declareHold("held.unknown_meter", "No meter of that name is configured",
-		"If the name is right, add the meter to `usage.meters` and restart the relays, which then bill this usage. If "+
-			"the name is a typo for a sum or count meter, and nobody has recorded the usage again, add a meter with the "+
-			"mistyped name. Give it all of the right meter's settings, and the right meter's `event` (by default that "+
-			"meter's name). In any other case, correct the application. "+recordWrittenOff, writeOffHeld)
+		"If the name is right, add the meter to `usage.meters` and restart the relays, which then bill this usage. "+
+			"If the name is a typo, see docs/billing/usage.md#fix-a-mistyped-meter. To give the usage up, run "+
+			"`weir usage write-off`.", writeOffHeld)
 	_ = declareHold("held.invalid", "Rows have a missing or invalid value",
 		"Find the rows of your attached table that lack a tenant, a meter, a time or a valid value. Insert corrected "+
 			"copies of only those rows, unless somebody has done so. Then give up the invalid rows with "+
