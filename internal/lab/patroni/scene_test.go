@@ -41,8 +41,12 @@ replication: {status_interval: 2s}
 
 func newScene(c *cluster, program string, copied bool) *scene {
 	t := c.t
+	customers := make([]string, 200) // far more than the shop gets to serve
+	for i := range customers {
+		customers[i] = fmt.Sprint("cus_", i)
+	}
 	s := &scene{cluster: c, copied: copied, program: program, config: filepath.Join(t.TempDir(), "weir.yaml"),
-		stripe: sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "sales"}}})}
+		stripe: sandbox.New(sandbox.Config{Meters: []sandbox.Meter{{EventName: "tokens"}, {EventName: "sales"}}, Subscribed: customers})}
 	check(t, os.WriteFile(s.config, []byte(hurry), 0o600))
 	server := httptest.NewServer(s.stripe.Handler())
 	t.Cleanup(server.Close)
