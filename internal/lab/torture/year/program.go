@@ -101,6 +101,7 @@ func (w *world) doctor(ctx context.Context, r run) error {
 		}
 		switch {
 		case p.Level != "fail" || slices.Contains(staged, p.Code), attended && p.asks(), w.awaitsAnswer(p, r.at):
+		case p.Code == "usage.silent" && r.at.After(w.moment(w.moments()-1)): // true: the story has no usage after that
 		case p.Code == "tables.reinserted" && !w.slips[RestoredRows].IsZero() && r.at.After(w.slips[RestoredRows]):
 			if err := w.sayRowsReplace(ctx); err != nil {
 				return err

@@ -122,6 +122,9 @@ func (w *world) adapt(u usageSettings) (err error) {
 		if m.aggregate == count || m.aggregate == unique { // weir init has proposed it for a sum or a maximum
 			delete(own, "max_value")
 		}
+		if w.Mistake != "" && m == w.meters[0] { // the victim's large event is real, and weir init hasn't seen it
+			own["max_value"] = scalar(strconv.Itoa(atStake))
+		}
 		if !w.view {
 			own["customers"] = scalar("table")
 		}
